@@ -5,7 +5,10 @@ use prost::Message;
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto");
     let etcd = ["etcd/rpc.proto", "etcd/lock.proto", "etcd/election.proto"];
-    let descriptors = protox::compile(["peer.proto", "backup.proto", "otlp.proto"].iter().chain(&etcd), ["proto"])?;
+    let descriptors = protox::compile(
+        ["peer.proto", "backup.proto", "otlp.proto"].iter().chain(&etcd),
+        ["proto"],
+    )?;
     tonic_prost_build::configure().bytes(".").compile_fds(descriptors)?;
     let mut descriptors = protox::compile(
         [

@@ -28,7 +28,11 @@ const INSPECT_EVERY: Duration = Duration::from_secs(1);
 /// or the user interferes with one.
 pub async fn run(seed: u64, length: Duration, nemeses: &[&'static Nemesis]) -> Result<()> {
     for Nemesis { name, .. } in nemeses {
-        ensure!(NEMESES.contains(name), "--faults-only has no nemesis {name}: choose from {}", NEMESES.join(", "));
+        ensure!(
+            NEMESES.contains(name),
+            "--faults-only has no nemesis {name}: choose from {}",
+            NEMESES.join(", ")
+        );
     }
     let project = Arc::new(Project::find()?);
     let masters = project.masters();
@@ -45,7 +49,10 @@ pub async fn run(seed: u64, length: Duration, nemeses: &[&'static Nemesis]) -> R
         keep: false,
     };
     let (end, stop) = watch::channel(false);
-    let round = Round { ignores_speed: true, ..Round::without_checks(Cluster::start(options).await?, seed, stop) };
+    let round = Round {
+        ignores_speed: true,
+        ..Round::without_checks(Cluster::start(options).await?, seed, stop)
+    };
 
     // One fault at a time: a container that starts while it is disconnected may lose its settings in the network.
     let steps = schedule::draw_sequence(&mut round.random("faults"), length, masters, nemeses);

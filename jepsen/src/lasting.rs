@@ -66,7 +66,8 @@ impl Conditions {
         // The values are what TCP carries in about a second, with its average window in slow start or under loss. More would
         // exceed the time limit of a request, in etcd too.
         let window_bytes: u32 = if lost_permille == 0 { 300_000 } else { 60_000 };
-        let burst_bytes = window_bytes.saturating_mul(1_000_000 / round_trip_us).min(mbit_per_s * 125_000);
+        let burst_bytes =
+            window_bytes.saturating_mul(1_000_000 / round_trip_us).min(mbit_per_s * 125_000);
         let value_bytes = pick(&[100_000, 500_000, 1_500_000]).min(burst_bytes);
         let values = pick(&[1, 6, 20]).min(burst_bytes / value_bytes);
         let round_trip = Duration::from_micros(round_trip_us.into());
@@ -122,7 +123,12 @@ pub async fn run(first_seed: u64, rounds: u64, sizes: &[usize], keep: bool) -> R
 /// Properties, each with whether it held.
 type Checks = Vec<(&'static str, Result<()>)>;
 
-async fn run_round(seed: u64, masters: usize, conditions: Conditions, keep: bool) -> Result<Checks> {
+async fn run_round(
+    seed: u64,
+    masters: usize,
+    conditions: Conditions,
+    keep: bool,
+) -> Result<Checks> {
     let site = Arc::new(Network::new(masters, seed, conditions.link())?);
     let links = site.links().context("the network has no links")?;
     let options = Options {
@@ -143,7 +149,8 @@ async fn run_round(seed: u64, masters: usize, conditions: Conditions, keep: bool
     if keep {
         print(&format!("logs and data: {}", cluster.folder().display()));
     }
-    let round = LastingRound { cluster, links, conditions, begun: Instant::now(), stalls: Arc::default() };
+    let round =
+        LastingRound { cluster, links, conditions, begun: Instant::now(), stalls: Arc::default() };
     let _recording_stalls = round.stalls.start(round.begun);
     let term = round.highest_term().await;
     let mut checks = vec![("no write fails without a fault", round.write_without_faults().await)];
@@ -184,14 +191,19 @@ impl LastingRound {
     }
 
     async fn highest_term(&self) -> Option<u64> {
-        let statuses = join_all((0..self.cluster.masters()).map(|master| self.cluster.status(master))).await;
+        let statuses =
+            join_all((0..self.cluster.masters()).map(|master| self.cluster.status(master))).await;
         statuses.iter().flatten().filter_map(|status| status["term"].as_u64()).max()
     }
 
     async fn check_term(&self, before: Option<u64>) -> Result<()> {
-        let (before, after) = before.zip(self.highest_term().await).context("no master reports its term")?;
+        let (before, after) =
+            before.zip(self.highest_term().await).context("no master reports its term")?;
         let stalled = self.stalls.all().within(Duration::ZERO, self.begun.elapsed());
-        ensure!(after == before, "the term rose from {before} to {after}; this machine stalled for {stalled:.1?}");
+        ensure!(
+            after == before,
+            "the term rose from {before} to {after}; this machine stalled for {stalled:.1?}"
+        );
         Ok(())
     }
 
@@ -199,7 +211,12 @@ impl LastingRound {
     async fn put(&self, master: usize, key: &str, bytes: u32, lease: i64) -> Result<()> {
         let mut value = vec![0; bytes as usize];
         seeded(0, key).fill_bytes(&mut value);
-        let request = PutRequest { key: key.to_owned().into(), value: value.into(), lease, ..PutRequest::default() };
+        let request = PutRequest {
+            key: key.to_owned().into(),
+            value: value.into(),
+            lease,
+            ..PutRequest::default()
+        };
         let mut client = KvClient::new(etcd::connect(&self.cluster, master).await?);
         let answer = self.within(WRITE_LIMIT, client.put(request)).await?;
         answer.map(drop).with_context(|| format!("writing {bytes} bytes at {}", name(master)))
@@ -208,9 +225,11 @@ impl LastingRound {
     /// Writes the large values, and small ones at every master.
     async fn write_without_faults(&self) -> Result<()> {
         let masters = 0..self.cluster.masters();
-        let large = (0..self.conditions.values).zip(masters.clone().cycle()).map(async |(number, master)| {
-            self.put(master, &format!("large-{number}"), self.conditions.value_bytes, 0).await
-        });
+        let large = (0..self.conditions.values).zip(masters.clone().cycle()).map(
+            async |(number, master)| {
+                self.put(master, &format!("large-{number}"), self.conditions.value_bytes, 0).await
+            },
+        );
         let small = masters.map(async |master| {
             while self.begun.elapsed() < CALM {
                 self.put(master, "small", 8, 0).await?;
@@ -253,15 +272,19 @@ impl LastingRound {
         let mut watch = client.watch("/api/v1/namespaces?watch=true&resourceVersion=0").await?;
         self.cut(|master| master == leader);
         let cut = self.now();
-        let watch_ends =
-            self.within(WATCH_LIMIT + election_limit, async { while let Ok(Some(_)) = watch.next().await {} });
+        let watch_ends = self.within(WATCH_LIMIT + election_limit, async {
+            while let Ok(Some(_)) = watch.next().await {}
+        });
         let others_go_on = async {
             let replaced = self.within(election_limit, self.write_eventually(follower)).await;
             let has_leader = replaced.is_ok();
             let mut checks = vec![("a silent leader is replaced", replaced)];
             if has_leader {
                 let counted = (cut.saturating_sub(granted)).saturating_sub(without_leader);
-                checks.push(("leases expire on time", self.check_expiry(follower, requested, counted).await));
+                checks.push((
+                    "leases expire on time",
+                    self.check_expiry(follower, requested, counted).await,
+                ));
             }
             checks
         };
@@ -277,9 +300,15 @@ impl LastingRound {
     }
 
     /// Waits for the end of the lease, of which earlier leaders have `counted` a part.
-    async fn check_expiry(&self, master: usize, requested: Instant, counted: Duration) -> Result<()> {
+    async fn check_expiry(
+        &self,
+        master: usize,
+        requested: Instant,
+        counted: Duration,
+    ) -> Result<()> {
         let mut client = KvClient::new(etcd::connect(&self.cluster, master).await?);
-        let read = RangeRequest { key: LEASED_KEY.into(), serializable: true, ..RangeRequest::default() };
+        let read =
+            RangeRequest { key: LEASED_KEY.into(), serializable: true, ..RangeRequest::default() };
         let expired = async {
             while !client.range(read.clone()).await.is_ok_and(|found| found.get_ref().count == 0) {
                 sleep(POLL).await;
@@ -288,8 +317,14 @@ impl LastingRound {
         let left = LEASE_TTL.saturating_sub(counted);
         // The new leader opens its epoch and commits the expiry, each behind another write.
         let commits = 5 * POLL + 4 * self.conditions.commit_time();
-        self.within(left + LEASE_GRACE + commits, expired).await.with_context(|| format!("{left:.1?} were left"))?;
-        ensure!(requested.elapsed() >= LEASE_TTL, "it expired after {:.1?} of {LEASE_TTL:?}", requested.elapsed());
+        self.within(left + LEASE_GRACE + commits, expired)
+            .await
+            .with_context(|| format!("{left:.1?} were left"))?;
+        ensure!(
+            requested.elapsed() >= LEASE_TTL,
+            "it expired after {:.1?} of {LEASE_TTL:?}",
+            requested.elapsed()
+        );
         Ok(())
     }
 
@@ -297,7 +332,9 @@ impl LastingRound {
         self.links.cut(&BTreeSet::new());
         for master in 0..self.cluster.masters() {
             let served = self.within(WRITE_LIMIT, self.write_eventually(master)).await;
-            served.with_context(|| format!("the log of {} ends:\n{}", name(master), self.cluster.log_tail(master)))?;
+            served.with_context(|| {
+                format!("the log of {} ends:\n{}", name(master), self.cluster.log_tail(master))
+            })?;
         }
         Ok(())
     }

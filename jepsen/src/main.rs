@@ -72,7 +72,11 @@ struct Arguments {
     #[arg(long, default_value_t = 26_000)]
     base_port: u16,
     /// The folder for reports and histories. In Docker, the default is chaos-reports.
-    #[arg(long, default_value = "target/chaos", default_value_if("in_docker", "true", "chaos-reports"))]
+    #[arg(
+        long,
+        default_value = "target/chaos",
+        default_value_if("in_docker", "true", "chaos-reports")
+    )]
     out: PathBuf,
     /// Shows that planted bugs are found: all, or the one that is named. TRIREME_BIN must name a binary that has them.
     #[arg(long, value_name = "BUG", num_args = 0..=1, default_missing_value = "all")]
@@ -149,7 +153,12 @@ async fn interrupted(in_docker: bool) -> anyhow::Error {
 }
 
 /// The compose cluster when it is requested; else network namespaces where they are possible, else loopback.
-fn site(masters: usize, seed: u64, arguments: &Arguments, isolated: &Result<()>) -> Result<Arc<dyn Site>> {
+fn site(
+    masters: usize,
+    seed: u64,
+    arguments: &Arguments,
+    isolated: &Result<()>,
+) -> Result<Arc<dyn Site>> {
     if arguments.compose {
         return Ok(Arc::new(Compose::new(masters).context("the compose cluster cannot run here")?));
     }
@@ -157,10 +166,19 @@ fn site(masters: usize, seed: u64, arguments: &Arguments, isolated: &Result<()>)
 }
 
 /// A site for masters that are processes.
-fn process_site(masters: usize, seed: u64, arguments: &Arguments, isolated: &Result<()>) -> Arc<dyn Site> {
+fn process_site(
+    masters: usize,
+    seed: u64,
+    arguments: &Arguments,
+    isolated: &Result<()>,
+) -> Arc<dyn Site> {
     let delay = Duration::from_millis(arguments.latency);
     let network = match isolated {
-        Ok(()) => Network::new(masters, seed, Link { delay_min: delay, delay_max: delay, ..Link::default() }),
+        Ok(()) => Network::new(
+            masters,
+            seed,
+            Link { delay_min: delay, delay_max: delay, ..Link::default() },
+        ),
         Err(why) => Err(anyhow::anyhow!("{why:#}")),
     };
     match network {
@@ -173,7 +191,12 @@ fn process_site(masters: usize, seed: u64, arguments: &Arguments, isolated: &Res
 }
 
 /// Keeps the nemeses that are possible here; prints which are not, and why.
-fn possible(nemeses: Vec<&'static Nemesis>, site: &dyn Site, disks: bool, named: bool) -> Vec<&'static Nemesis> {
+fn possible(
+    nemeses: Vec<&'static Nemesis>,
+    site: &dyn Site,
+    disks: bool,
+    named: bool,
+) -> Vec<&'static Nemesis> {
     let mut kept = Vec::new();
     for nemesis in nemeses {
         match nemesis.requires.missing(site, disks) {
@@ -202,12 +225,18 @@ fn servable(mut workloads: Vec<&'static Workload>, etcd: bool) -> Vec<&'static W
         if std::env::var_os("TRIREME_PREVIOUS").is_some()
             && ["rbac", "quota", "crds", "history", "undo"].contains(&workload.name)
         {
-            tests_skip::skip(format_args!("workload {}: the build of TRIREME_PREVIOUS may lack it", workload.name));
+            tests_skip::skip(format_args!(
+                "workload {}: the build of TRIREME_PREVIOUS may lack it",
+                workload.name
+            ));
             return false;
         }
         let possible = !workload.uses_etcd || etcd;
         if !possible {
-            tests_skip::skip(format_args!("workload {}: this binary does not serve etcd's API", workload.name));
+            tests_skip::skip(format_args!(
+                "workload {}: this binary does not serve etcd's API",
+                workload.name
+            ));
         }
         possible
     });
@@ -233,7 +262,8 @@ async fn run_command(arguments: &Arguments, isolated: &Result<()>) -> Result<u8>
     let site = site(masters, seed, arguments, isolated)?;
     let disks = !arguments.compose && Disk::check_support().is_ok();
     let failovers = program::FAILOVERS.into_iter().filter_map(nemeses::find);
-    let failovers: Vec<_> = failovers.filter(|nemesis| nemesis.requires.missing(&*site, disks).is_none()).collect();
+    let failovers: Vec<_> =
+        failovers.filter(|nemesis| nemesis.requires.missing(&*site, disks).is_none()).collect();
     let nemeses = chosen(&arguments.nemesis, &failovers, nemeses::find)?;
     require(&nemeses, &*site, disks)?;
     program::run(&arguments.command, site, masters, seed, &nemeses, arguments.keep).await
@@ -260,10 +290,18 @@ async fn run(arguments: Arguments, isolated: Result<()>) -> Result<usize> {
     }
     let disks = !arguments.compose
         && !arguments.in_docker
-        && Disk::check_support().inspect_err(|why| print(&format!("no simulated disks: {why:#}"))).is_ok();
+        && Disk::check_support()
+            .inspect_err(|why| print(&format!("no simulated disks: {why:#}")))
+            .is_ok();
     if let Some(bug) = &arguments.planted {
         let create = |masters, seed| process_site(masters, seed, &arguments, &isolated);
-        planted::run(Some(bug.as_str()).filter(|bug| *bug != "all"), arguments.sample, &create, disks).await?;
+        planted::run(
+            Some(bug.as_str()).filter(|bug| *bug != "all"),
+            arguments.sample,
+            &create,
+            disks,
+        )
+        .await?;
         return Ok(0);
     }
     let can_emulate = disks && isolated.is_ok();
@@ -272,7 +310,11 @@ async fn run(arguments: Arguments, isolated: Result<()>) -> Result<usize> {
         return lasting::run(seed, rounds, &sizes, arguments.keep).await;
     }
     let mut anomalies = run_rounds(&arguments, seed, &sizes, disks, &isolated).await?;
-    if can_emulate && !arguments.sample && arguments.workload.is_empty() && arguments.nemesis.is_empty() {
+    if can_emulate
+        && !arguments.sample
+        && arguments.workload.is_empty()
+        && arguments.nemesis.is_empty()
+    {
         let quiet = Arguments {
             minutes: arguments.minutes * QUIET_SHARE,
             workload: vec!["ready".to_owned()],
@@ -281,7 +323,8 @@ async fn run(arguments: Arguments, isolated: Result<()>) -> Result<usize> {
             ..arguments.clone()
         };
         anomalies += run_rounds(&quiet, seed, &sizes, disks, &isolated).await?;
-        let rounds = length_per_size(&arguments, &sizes).as_secs().div_ceil(SECONDS_PER_LASTING_ROUND);
+        let rounds =
+            length_per_size(&arguments, &sizes).as_secs().div_ceil(SECONDS_PER_LASTING_ROUND);
         anomalies += lasting::run(seed, rounds, &sizes, arguments.keep).await?;
     }
     Ok(anomalies)
@@ -306,22 +349,30 @@ async fn run_rounds(
     let mut environment = Vec::new();
     if arguments.in_docker {
         let is_kept = arguments.out.is_relative() && !arguments.out.starts_with("..");
-        ensure!(is_kept, "--out must be a relative path within the project's directory: the container sees no other");
+        ensure!(
+            is_kept,
+            "--out must be a relative path within the project's directory: the container sees no other"
+        );
         let image = Image::unpack()?;
         print(&format!("image {}", image.name));
         environment = image.environment;
     }
     let out = &arguments.out;
-    as_user(arguments, || Ok(std::fs::create_dir_all(out)?)).with_context(|| format!("creating {}", out.display()))?;
+    as_user(arguments, || Ok(std::fs::create_dir_all(out)?))
+        .with_context(|| format!("creating {}", out.display()))?;
     let etcd = binary::serves_etcd()?;
     let mut anomalies = 0;
-    for (seed, masters) in seeds.flat_map(|seed| sizes.iter().map(move |masters| (seed, *masters))) {
+    for (seed, masters) in seeds.flat_map(|seed| sizes.iter().map(move |masters| (seed, *masters)))
+    {
         print(&format!("seed {seed}, {masters} masters, {:.0} s", length.as_secs_f64()));
         let site = site(masters, seed, arguments, isolated)?;
         let mut usual = nemeses::ALL.to_vec();
-        usual.retain(|nemesis| !arguments.sample || !nemeses::BEYOND_SAMPLE.contains(&nemesis.name));
+        usual
+            .retain(|nemesis| !arguments.sample || !nemeses::BEYOND_SAMPLE.contains(&nemesis.name));
         if arguments.in_docker {
-            usual.retain(|it| program::FAILOVERS.contains(&it.name) && !it.requires.is_of_other_site(&*site));
+            usual.retain(|it| {
+                program::FAILOVERS.contains(&it.name) && !it.requires.is_of_other_site(&*site)
+            });
         }
         let nemeses = chosen(&arguments.nemesis, &usual, nemeses::find)?;
         // A run that skipped its partitions must not pass.
@@ -347,7 +398,8 @@ async fn run_rounds(
             prints_progress: true,
         };
         let result = runner::run(plan).await?;
-        let needs_faults = !arguments.is_addition && arguments.nemesis != ["none"] && result.anomalies() == 0;
+        let needs_faults =
+            !arguments.is_addition && arguments.nemesis != ["none"] && result.anomalies() == 0;
         ensure!(!needs_faults || !result.record.faults.is_empty(), schedule::NO_FAULT);
         summary(&result);
         let folder = arguments.out.join(format!("{seed}-{masters}"));
@@ -372,7 +424,10 @@ fn chosen<T: Copy>(names: &[String], all: &[T], find: fn(&str) -> Option<T>) -> 
     match names {
         [] => Ok(all.to_vec()),
         [none] if none == "none" => Ok(Vec::new()),
-        names => names.iter().map(|name| find(name).with_context(|| format!("there is no {name}"))).collect(),
+        names => names
+            .iter()
+            .map(|name| find(name).with_context(|| format!("there is no {name}")))
+            .collect(),
     }
 }
 
@@ -387,7 +442,8 @@ fn as_user(arguments: &Arguments, write: impl FnOnce() -> Result<()> + Send) -> 
         rustix::thread::set_thread_uid(Uid::from_raw(project.uid()))?;
         write()
     };
-    std::thread::scope(|scope| scope.spawn(write).join()).map_err(|_| anyhow::anyhow!("a thread panicked"))?
+    std::thread::scope(|scope| scope.spawn(write).join())
+        .map_err(|_| anyhow::anyhow!("a thread panicked"))?
 }
 
 /// Writes the report, and the history of each workload in EDN.
@@ -412,9 +468,11 @@ fn replay(arguments: &Arguments, seed: u64, masters: usize, rounds: u32) -> Stri
     if arguments.latency > 0 {
         command.push_str(&format!(" --latency {}", arguments.latency));
     }
-    for (option, given) in
-        [(" --loopback", arguments.loopback), (" --compose", arguments.compose), (" --sample", arguments.sample)]
-    {
+    for (option, given) in [
+        (" --loopback", arguments.loopback),
+        (" --compose", arguments.compose),
+        (" --sample", arguments.sample),
+    ] {
         command.push_str(if given { option } else { "" });
     }
     for (option, names) in [("workload", &arguments.workload), ("nemesis", &arguments.nemesis)] {

@@ -20,7 +20,8 @@ use crate::round::Round;
 use crate::{schedule, status_poller, supervisor};
 
 /// The faults unless others are named: failovers, which every client should survive.
-pub const FAILOVERS: [&str; 7] = ["kill", "pause", "restart", "rolling", "halves", "leader-alone", "unplug"];
+pub const FAILOVERS: [&str; 7] =
+    ["kill", "pause", "restart", "rolling", "halves", "leader-alone", "unplug"];
 /// The length of the schedule: longer than any test.
 const SCHEDULE: Duration = Duration::from_secs(24 * 3600);
 /// Simulated nodes, as many as `trireme dev` has.
@@ -54,12 +55,16 @@ pub async fn run(
     let cluster = Cluster::start(options).await?;
     let admin = cluster.folder().join("admin");
     let _front_door = open_front_door(&cluster, &admin).await?;
-    let listed = |address: &dyn Fn(usize) -> String| (0..masters).map(address).collect::<Vec<_>>().join(",");
+    let listed =
+        |address: &dyn Fn(usize) -> String| (0..masters).map(address).collect::<Vec<_>>().join(",");
     let mut child = Command::new(program)
         .args(arguments)
         .env("KUBECONFIG", admin.join("kubeconfig"))
         .env("TRIREME_MASTERS", listed(&|index| cluster.site().api(index).to_string()))
-        .env("ETCDCTL_ENDPOINTS", listed(&|index| format!("https://{}", cluster.site().etcd(index))))
+        .env(
+            "ETCDCTL_ENDPOINTS",
+            listed(&|index| format!("https://{}", cluster.site().etcd(index))),
+        )
         .env("ETCDCTL_CACERT", admin.join("ca.crt"))
         .env("ETCDCTL_CERT", admin.join("admin.crt"))
         .env("ETCDCTL_KEY", admin.join("admin.key"))
@@ -69,7 +74,9 @@ pub async fn run(
 
     let (end, stop) = watch::channel(false);
     let round = Round::without_checks(cluster, seed, stop);
-    let layers = schedule::draw(seed, SCHEDULE, masters, nemeses).into_iter().map(|steps| schedule::run(&round, steps));
+    let layers = schedule::draw(seed, SCHEDULE, masters, nemeses)
+        .into_iter()
+        .map(|steps| schedule::run(&round, steps));
     let outcome = tokio::select! {
         status = child.wait() => status.context("waiting for the command"),
         Err(error) = futures::future::try_join_all(layers) => Err(error),
@@ -82,7 +89,10 @@ pub async fn run(
         print(&format!("logs and data: {}", round.cluster.folder().display()));
     }
     let status = outcome?;
-    print(&format!("seed {seed}: the command ended after {:.1} s, {status}", round.recorder.now().as_secs_f64()));
+    print(&format!(
+        "seed {seed}: the command ended after {:.1} s, {status}",
+        round.recorder.now().as_secs_f64()
+    ));
     Ok(u8::try_from(status.code().or(status.signal().map(|signal| 128 + signal)).unwrap_or(1))?)
 }
 
@@ -91,23 +101,32 @@ async fn open_front_door(cluster: &Cluster, admin: &Path) -> Result<Option<Child
     let path = admin.join("kubeconfig");
     let mut kubeconfig: Value = serde_json::from_slice(&std::fs::read(&path)?)?;
     let server = &mut kubeconfig["clusters"][0]["cluster"]["server"];
-    let mut address: SocketAddr = server.as_str().unwrap_or_default().trim_start_matches("https://").parse()?;
+    let mut address: SocketAddr =
+        server.as_str().unwrap_or_default().trim_start_matches("https://").parse()?;
     let mut process = None;
     if cluster.site().containers().is_none() {
         address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
         *server = format!("https://{address}").into();
         std::fs::write(&path, kubeconfig.to_string())?;
         let mut command = Command::from(crate::cluster::binary::command());
-        command.args(["front-door", &format!("--listen={address}"), "--ca"]).arg(admin.join("ca.crt"));
-        command.args((0..cluster.masters()).map(|index| format!("--backend={}", cluster.site().api(index))));
-        command.stdin(Stdio::null()).stderr(std::fs::File::create(cluster.folder().join("front.log"))?);
+        command
+            .args(["front-door", &format!("--listen={address}"), "--ca"])
+            .arg(admin.join("ca.crt"));
+        command.args(
+            (0..cluster.masters()).map(|index| format!("--backend={}", cluster.site().api(index))),
+        );
+        command
+            .stdin(Stdio::null())
+            .stderr(std::fs::File::create(cluster.folder().join("front.log"))?);
         process = Some(command.kill_on_drop(true).spawn()?);
     }
     let begun = Instant::now();
     let mut tick = tokio::time::interval(Duration::from_millis(50));
     while begun.elapsed() < SERVING_LIMIT {
         tick.tick().await;
-        let probe = async { tests_e2e::Client::connect(address, cluster.credentials()).await?.get("/readyz").await };
+        let probe = async {
+            tests_e2e::Client::connect(address, cluster.credentials()).await?.get("/readyz").await
+        };
         if probe.await.is_ok_and(|reply| reply.status.is_success()) {
             return Ok(process);
         }
@@ -120,7 +139,12 @@ fn print_timeline(round: &Round) {
     print(&format!("{} faults, in seconds since the command started:", faults.len()));
     for fault in faults {
         let ended = fault.ended.unwrap_or_else(|| round.recorder.now());
-        print(&format!("{:>7.1} to {:>6.1}  {}", fault.begun.as_secs_f64(), ended.as_secs_f64(), fault.impact.text));
+        print(&format!(
+            "{:>7.1} to {:>6.1}  {}",
+            fault.begun.as_secs_f64(),
+            ended.as_secs_f64(),
+            fault.impact.text
+        ));
     }
     for (at, index, how) in round.exits.lock().iter() {
         print(&format!("{:>7.1}  {} exited by itself: {how}", at.as_secs_f64(), name(*index)));

@@ -29,8 +29,10 @@ pub async fn watch(round: &Round, length: Duration) {
         }
         let (calls, failed, unknown) = round.recorder.counts();
         let status = round.timeline.last();
-        let leader =
-            status.as_ref().and_then(|status| status.leader).map_or_else(|| "no master".to_owned(), cluster::name);
+        let leader = status
+            .as_ref()
+            .and_then(|status| status.leader)
+            .map_or_else(|| "no master".to_owned(), cluster::name);
         let term = status.map_or(0, |status| status.term);
         let faults = round.faults.active().join("; ");
         print(&format!(

@@ -37,7 +37,8 @@ const RESOURCES: &[&str] = &[
 ];
 
 /// Logs so small that a round has many snapshots, and masters that were down need one.
-const SMALL_LOGS: &[(&str, &str)] = &[("TRIREME_SNAPSHOT_LOG_BYTES", "400000"), ("TRIREME_KEEP_LOG_BYTES", "100000")];
+const SMALL_LOGS: &[(&str, &str)] =
+    &[("TRIREME_SNAPSHOT_LOG_BYTES", "400000"), ("TRIREME_KEEP_LOG_BYTES", "100000")];
 
 /// The plan of a round.
 pub struct RoundPlan {
@@ -83,8 +84,11 @@ pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
         keep: plan.keep,
     })
     .await?;
-    create_namespace(&cluster, HISTORY_NAMESPACE).await.context("creating the history's namespace")?;
-    let first_revision = create_namespace(&cluster, NAMESPACE).await.context("creating the namespace")?;
+    create_namespace(&cluster, HISTORY_NAMESPACE)
+        .await
+        .context("creating the history's namespace")?;
+    let first_revision =
+        create_namespace(&cluster, NAMESPACE).await.context("creating the namespace")?;
     let begun = Instant::now();
     let stalls = Arc::new(StallRecorder::default());
     let _recording_stalls = stalls.start(begun);
@@ -132,7 +136,8 @@ pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
     }
     let record = record(&round, length, unrecovered, replicas);
     let checking = tokio::task::spawn_blocking(move || {
-        let checks = checkers::ALL.iter().map(|checker| (*checker, (checker.check)(&record))).collect();
+        let checks =
+            checkers::ALL.iter().map(|checker| (*checker, (checker.check)(&record))).collect();
         (record, checks)
     });
     let (record, checks) = checking.await.context("a checker panicked")?;
@@ -142,7 +147,8 @@ pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
 
 fn environment(plan: &RoundPlan) -> Vec<(String, String)> {
     let small = SMALL_LOGS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    let restores = plan.site.containers().is_none() && plan.workloads.iter().any(|workload| workload.name == "restore");
+    let restores = plan.site.containers().is_none()
+        && plan.workloads.iter().any(|workload| workload.name == "restore");
     let backups = restores.then(|| ("TRIREME_BACKUP_TO".to_owned(), "backups".to_owned()));
     small.chain(backups).chain(plan.environment.iter().cloned()).collect()
 }
@@ -150,9 +156,16 @@ fn environment(plan: &RoundPlan) -> Vec<(String, String)> {
 /// Creates a namespace, and returns its revision.
 async fn create_namespace(cluster: &Cluster, name: &str) -> Result<u64> {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
-    let created =
-        cluster.client_within(0, SERVING_LIMIT).await?.post("/api/v1/namespaces", &namespace).await?.success()?;
-    Ok(created["metadata"]["resourceVersion"].as_str().context("an object without a version")?.parse()?)
+    let created = cluster
+        .client_within(0, SERVING_LIMIT)
+        .await?
+        .post("/api/v1/namespaces", &namespace)
+        .await?
+        .success()?;
+    Ok(created["metadata"]["resourceVersion"]
+        .as_str()
+        .context("an object without a version")?
+        .parse()?)
 }
 
 fn start_clients(round: &Arc<Round>, plan: &RoundPlan) -> JoinSet<Result<()>> {
@@ -175,7 +188,8 @@ fn start_observers(round: &Arc<Round>, plan: &RoundPlan) -> JoinHandle<Result<()
                 progress::watch(&round, length).await;
             }
         };
-        let (_, (), supervised) = tokio::join!(status_poller::run(&round), printing, supervisor::run(&round));
+        let (_, (), supervised) =
+            tokio::join!(status_poller::run(&round), printing, supervisor::run(&round));
         supervised
     })
 }
@@ -197,11 +211,12 @@ async fn wait_for_recovery(round: &Round) -> Vec<String> {
     let mut unrecovered: Vec<String> =
         results.into_iter().filter_map(|result| Some(format!("{:#}", result.err()?))).collect();
     if unrecovered.is_empty() {
-        let votes =
-            (0..round.cluster.masters()).map(|index| round.cluster.wait_voter(index, round.limit(RECOVERY_LIMIT)));
+        let votes = (0..round.cluster.masters())
+            .map(|index| round.cluster.wait_voter(index, round.limit(RECOVERY_LIMIT)));
         let votes = futures::future::join_all(votes).await;
         let without = votes.iter().enumerate().filter(|(_, votes)| !**votes);
-        unrecovered.extend(without.map(|(index, _)| format!("{} does not vote", cluster::name(index))));
+        unrecovered
+            .extend(without.map(|(index, _)| format!("{} does not vote", cluster::name(index))));
     }
     unrecovered
 }
@@ -227,7 +242,8 @@ async fn list_replicas(round: &Round) -> Result<Vec<Replica>> {
             .get(&format!("{resource}?limit=1"))
             .await?
             .success()?;
-        let revision = list["metadata"]["resourceVersion"].as_str().context("a list without a revision")?;
+        let revision =
+            list["metadata"]["resourceVersion"].as_str().context("a list without a revision")?;
         let at: u64 = revision.parse()?;
         for master in 0..round.cluster.masters() {
             let client = round.cluster.client_within(master, SERVING_LIMIT).await?;
@@ -237,13 +253,24 @@ async fn list_replicas(round: &Round) -> Result<Vec<Replica>> {
             let mut hasher = DefaultHasher::new();
             reply.body.hash(&mut hasher);
             let hash = hasher.finish();
-            replicas.push(Replica { master, resource: (*resource).to_owned(), revision: at, objects, hash });
+            replicas.push(Replica {
+                master,
+                resource: (*resource).to_owned(),
+                revision: at,
+                objects,
+                hash,
+            });
         }
     }
     Ok(replicas)
 }
 
-fn record(round: &Round, length: Duration, unrecovered: Vec<String>, replicas: Vec<Replica>) -> RoundRecord {
+fn record(
+    round: &Round,
+    length: Duration,
+    unrecovered: Vec<String>,
+    replicas: Vec<Replica>,
+) -> RoundRecord {
     RoundRecord {
         masters: round.cluster.masters(),
         length,
@@ -254,7 +281,10 @@ fn record(round: &Round, length: Duration, unrecovered: Vec<String>, replicas: V
         stalls: round.stalls.all(),
         statuses: round.timeline.all(),
         exits: round.exits.lock().clone(),
-        unrecovered: unrecovered.into_iter().map(|why| format!("after all faults had ended, {why}")).collect(),
+        unrecovered: unrecovered
+            .into_iter()
+            .map(|why| format!("after all faults had ended, {why}"))
+            .collect(),
         replicas,
     }
 }

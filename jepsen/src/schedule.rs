@@ -38,16 +38,27 @@ pub struct Step {
 }
 
 /// Draws the faults of each layer for a round of this length. Every nemesis has its turn before any has its second.
-pub fn draw(seed: u64, length: Duration, masters: usize, nemeses: &[&'static Nemesis]) -> Vec<Vec<Step>> {
+pub fn draw(
+    seed: u64,
+    length: Duration,
+    masters: usize,
+    nemeses: &[&'static Nemesis],
+) -> Vec<Vec<Step>> {
     let draw_layer = |layer: &Layer| {
-        let of_layer: Vec<_> = nemeses.iter().copied().filter(|nemesis| nemesis.layer == *layer).collect();
+        let of_layer: Vec<_> =
+            nemeses.iter().copied().filter(|nemesis| nemesis.layer == *layer).collect();
         draw_sequence(&mut seeded(seed, &format!("{layer:?}")), length, masters, &of_layer)
     };
     LAYERS.iter().map(draw_layer).collect()
 }
 
 /// Draws faults that never overlap.
-pub fn draw_sequence(random: &mut StdRng, length: Duration, masters: usize, all: &[&'static Nemesis]) -> Vec<Step> {
+pub fn draw_sequence(
+    random: &mut StdRng,
+    length: Duration,
+    masters: usize,
+    all: &[&'static Nemesis],
+) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut turn: Vec<&'static Nemesis> = Vec::new();
     let mut at = CALM_BEFORE_MS;
@@ -63,7 +74,12 @@ pub fn draw_sequence(random: &mut StdRng, length: Duration, masters: usize, all:
             break;
         }
         let fault = (nemesis.draw)(random, masters);
-        steps.push(Step { at: Duration::from_millis(at), length: Duration::from_millis(lasts), nemesis, fault });
+        steps.push(Step {
+            at: Duration::from_millis(at),
+            length: Duration::from_millis(lasts),
+            nemesis,
+            fault,
+        });
         at += lasts;
     }
     steps
@@ -81,10 +97,17 @@ pub async fn run(round: &Round, steps: Vec<Step>) -> Result<()> {
             break;
         }
         if round.recorder.now() > deadline {
-            print(&format!("{} and the later faults of its layer are too late for this round", step.nemesis.name));
+            print(&format!(
+                "{} and the later faults of its layer are too late for this round",
+                step.nemesis.name
+            ));
             break;
         }
-        let network = if step.nemesis.layer == Layer::Network { Some(round.network.lock().await) } else { None };
+        let network = if step.nemesis.layer == Layer::Network {
+            Some(round.network.lock().await)
+        } else {
+            None
+        };
         let name = step.nemesis.name;
         let impact = step.fault.prepare(round).await;
         let affected = impact.affected(round.cluster.masters());
@@ -97,7 +120,9 @@ pub async fn run(round: &Round, steps: Vec<Step>) -> Result<()> {
 
         let recovery = async {
             let limit = round.limit(RECOVERY_LIMIT);
-            let masters = futures::future::join_all(affected.iter().map(|index| round.has_recovered(*index, limit)));
+            let masters = futures::future::join_all(
+                affected.iter().map(|index| round.has_recovered(*index, limit)),
+            );
             if !masters.await.contains(&false) && step.fault.recovered(round, limit).await {
                 round.faults.recover(number, round.recorder.now());
             }
@@ -115,7 +140,11 @@ mod tests {
     #[test]
     fn a_seed_fixes_the_schedule() {
         let shape = |seed| -> Vec<(Duration, &str)> {
-            draw(seed, Duration::from_secs(60), 3, ALL).iter().flatten().map(|s| (s.at, s.nemesis.name)).collect()
+            draw(seed, Duration::from_secs(60), 3, ALL)
+                .iter()
+                .flatten()
+                .map(|s| (s.at, s.nemesis.name))
+                .collect()
         };
         assert_eq!(shape(7), shape(7));
         assert_ne!(shape(7), shape(8));
@@ -126,7 +155,11 @@ mod tests {
         let length = Duration::from_secs(600);
         let steps = draw(3, length, 5, ALL);
         for nemesis in ALL {
-            assert!(steps.iter().flatten().any(|step| step.nemesis.name == nemesis.name), "{}", nemesis.name);
+            assert!(
+                steps.iter().flatten().any(|step| step.nemesis.name == nemesis.name),
+                "{}",
+                nemesis.name
+            );
         }
         assert!(steps.iter().flatten().all(|step| step.at + step.length <= length));
     }

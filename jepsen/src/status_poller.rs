@@ -12,8 +12,15 @@ const EVERY: Duration = Duration::from_millis(300);
 pub async fn run(round: &Round) {
     while !round.is_over() {
         let masters = round.cluster.masters();
-        let answers = futures::future::join_all((0..masters).map(|index| round.cluster.status(index))).await;
-        let mut status = ClusterStatus { at: round.recorder.now(), leader: None, term: 0, revision: 0, ready: 0 };
+        let answers =
+            futures::future::join_all((0..masters).map(|index| round.cluster.status(index))).await;
+        let mut status = ClusterStatus {
+            at: round.recorder.now(),
+            leader: None,
+            term: 0,
+            revision: 0,
+            ready: 0,
+        };
         for (index, answer) in answers.iter().enumerate() {
             let Ok(answer) = answer else { continue };
             let term = answer["term"].as_u64().unwrap_or(0);

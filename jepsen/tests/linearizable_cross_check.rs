@@ -51,7 +51,9 @@ where
         (number, if is_response { Event::Response(action) } else { Event::Call(action) })
     };
     calls.is_empty()
-        || WGLChecker::<S>::is_linearizable(History::from_actions(moments.into_iter().map(event).collect()))
+        || WGLChecker::<S>::is_linearizable(History::from_actions(
+            moments.into_iter().map(event).collect(),
+        ))
 }
 
 fn ours<M: Model>(calls: &[Interval<M::Action>]) -> bool {
@@ -68,7 +70,11 @@ fn generate(random: &mut StdRng) -> Vec<Interval<Action>> {
     let mut calls = Vec::new();
     for moment in 1..=random.random_range(8..40u64) {
         // The value that the client expects, which may be outdated.
-        let believed = if random.random_bool(0.7) { state.unwrap_or(0) } else { random.random_range(0..moment) };
+        let believed = if random.random_bool(0.7) {
+            state.unwrap_or(0)
+        } else {
+            random.random_range(0..moment)
+        };
         let kind = random.random_range(0..7);
         let wish = |outcome| match write_of(kind, moment, believed) {
             Action::Create(value, _) => Action::Create(value, outcome),
@@ -81,8 +87,12 @@ fn generate(random: &mut StdRng) -> Vec<Interval<Action>> {
         let action = match random.random_range(0..10) {
             0..4 => Action::Read(state),
             _ => {
-                let outcomes = [Outcome::Done, Outcome::Exists, Outcome::NotFound, Outcome::Conflict];
-                let told = outcomes.into_iter().map(&wish).find(|action| ObjectModel::step(&state, action).is_some());
+                let outcomes =
+                    [Outcome::Done, Outcome::Exists, Outcome::NotFound, Outcome::Conflict];
+                let told = outcomes
+                    .into_iter()
+                    .map(&wish)
+                    .find(|action| ObjectModel::step(&state, action).is_some());
                 if unknown { wish(Outcome::Unknown) } else { told.unwrap_or(Action::Read(state)) }
             }
         };
@@ -127,7 +137,9 @@ fn corrupt(calls: &mut [Interval<Action>], random: &mut StdRng) {
     }
     let action = &mut calls[place].action;
     *action = match *action {
-        Action::Read(_) => Action::Read(Some(random.random_range(0..40)).filter(|value| *value > 0)),
+        Action::Read(_) => {
+            Action::Read(Some(random.random_range(0..40)).filter(|value| *value > 0))
+        }
         Action::Create(value, _) => Action::Create(value, Outcome::Exists),
         Action::Write(value, _) => Action::Write(value, Outcome::NotFound),
         Action::Replace { from, to, outcome: Outcome::Done } => {
@@ -155,7 +167,10 @@ fn both_checkers_agree_on_generated_histories() {
         assert!(ours || seed % 2 == 1, "history {seed} was generated from one object: {calls:#?}");
         if ours { good += 1 } else { bad += 1 }
     }
-    assert!(good > 300 && bad > 300, "{good} good and {bad} bad histories: too one-sided to show much");
+    assert!(
+        good > 300 && bad > 300,
+        "{good} good and {bad} bad histories: too one-sided to show much"
+    );
 }
 
 /// The register of Jepsen's runs of etcd.
@@ -179,7 +194,9 @@ impl Model for Register {
 
     fn step(state: &Self::State, action: &RegisterAction) -> Option<Self::State> {
         match *action {
-            RegisterAction::Read(found) => found.is_none_or(|found| found == *state).then_some(*state),
+            RegisterAction::Read(found) => {
+                found.is_none_or(|found| found == *state).then_some(*state)
+            }
             RegisterAction::Write(value) => Some(Some(value)),
             RegisterAction::Cas { from, to, done } => {
                 let fits = *state == Some(from);
@@ -211,9 +228,15 @@ fn published() -> PathBuf {
         .output()
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).expect("cargo prints JSON");
-    let package = metadata["packages"].as_array().expect("packages").iter().find(|p| p["name"] == "todc-utils");
-    let manifest = package.expect("a dependency of this test")["manifest_path"].as_str().expect("a path");
+    let metadata: serde_json::Value =
+        serde_json::from_slice(&output.stdout).expect("cargo prints JSON");
+    let package = metadata["packages"]
+        .as_array()
+        .expect("packages")
+        .iter()
+        .find(|p| p["name"] == "todc-utils");
+    let manifest =
+        package.expect("a dependency of this test")["manifest_path"].as_str().expect("a path");
     PathBuf::from(manifest).with_file_name("tests").join("linearizability/etcd")
 }
 
@@ -227,7 +250,8 @@ fn read(log: &str) -> Vec<Interval<RegisterAction>> {
         let [process, kind, f, value @ ..] = &words[..] else { continue };
         let Ok(process) = process.parse::<u64>() else { continue };
         let at = Duration::from_millis(number as u64 + 1);
-        let numbers: Vec<u64> = value.iter().filter_map(|word| word.trim_matches(['[', ']']).parse().ok()).collect();
+        let numbers: Vec<u64> =
+            value.iter().filter_map(|word| word.trim_matches(['[', ']']).parse().ok()).collect();
         if *kind == ":invoke" {
             let action = match *f {
                 ":read" => RegisterAction::Read(None),
@@ -263,7 +287,11 @@ fn both_checkers_agree_on_published_histories() {
             continue;
         }
         let calls = read(&std::fs::read_to_string(&path).expect("a log"));
-        assert!(!calls.is_empty() || path.ends_with("etcd_095.log"), "{} holds nothing", path.display());
+        assert!(
+            !calls.is_empty() || path.ends_with("etcd_095.log"),
+            "{} holds nothing",
+            path.display()
+        );
         let ours = ours::<Register>(&calls);
         assert_eq!(ours, theirs::<Register>(&calls), "{}", path.display());
         if ours { good += 1 } else { bad += 1 }

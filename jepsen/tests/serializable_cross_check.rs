@@ -98,7 +98,8 @@ fn corrupt(ops: &mut [Op], random: &mut StdRng) {
         // A failed transaction is reported as done, with empty lists.
         End::Fail(_) => {
             let steps = ops[place].input.as_array().into_iter().flatten();
-            let told = steps.map(|step| if step[0] == "r" { json!(["r", step[1], []]) } else { step.clone() });
+            let told = steps
+                .map(|step| if step[0] == "r" { json!(["r", step[1], []]) } else { step.clone() });
             ops[place].end = End::Ok(told.collect());
         }
         _ => {}
@@ -107,7 +108,8 @@ fn corrupt(ops: &mut [Op], random: &mut StdRng) {
 
 /// Whether there is an order, true to real time, of all transactions that happened and some that may have.
 fn some_order(ops: &[&Op], lists: &Lists, placed: &BTreeSet<usize>) -> bool {
-    if ops.iter().enumerate().all(|(number, op)| placed.contains(&number) || op.result().is_none()) {
+    if ops.iter().enumerate().all(|(number, op)| placed.contains(&number) || op.result().is_none())
+    {
         return true;
     }
     (0..ops.len()).filter(|next| !placed.contains(next)).any(|next| {
@@ -139,10 +141,14 @@ fn the_checker_agrees_with_a_search_through_all_orders() {
         let all: Vec<&Op> = ops.iter().collect();
         let happened: Vec<&Op> = ops.iter().filter(|op| !op.failed()).collect();
         let possible = some_order(&happened, &Lists::new(), &BTreeSet::new());
-        let found: Vec<String> = check_transactions(&all).anomalies.into_iter().map(|anomaly| anomaly.text).collect();
+        let found: Vec<String> =
+            check_transactions(&all).anomalies.into_iter().map(|anomaly| anomaly.text).collect();
         assert_eq!(found.is_empty(), possible, "history {seed}: {found:?} in {ops:#?}");
         assert!(possible || seed % 2 == 1, "history {seed} was generated in an order: {ops:#?}");
         if possible { good += 1 } else { bad += 1 }
     }
-    assert!(good > 500 && bad > 500, "{good} good and {bad} bad histories: too one-sided to show much");
+    assert!(
+        good > 500 && bad > 500,
+        "{good} good and {bad} bad histories: too one-sided to show much"
+    );
 }

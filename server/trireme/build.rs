@@ -22,7 +22,8 @@ fn main() {
 /// The commit of `cargo install --git`. Cargo keeps a directory for each commit, so this cannot become outdated.
 fn commit_of_cargo_checkout() -> Option<String> {
     let root = Path::new(&env::var_os("CARGO_MANIFEST_DIR")?).ancestors().nth(2)?.to_owned();
-    let is_cargos = root.ancestors().nth(2)?.ends_with("git/checkouts") && root.join(".cargo-ok").exists();
+    let is_cargos =
+        root.ancestors().nth(2)?.ends_with("git/checkouts") && root.join(".cargo-ok").exists();
     Some(root.file_name()?.to_str()?.to_owned()).filter(|_| is_cargos)
 }
 

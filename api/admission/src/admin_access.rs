@@ -17,7 +17,9 @@ type Search = fn(&Value) -> Option<usize>;
 /// The lists whose items may have `adminAccess`, by their paths.
 const LISTS: [(&str, Search); 3] = [
     ("spec.devices.requests", |claim| first_request(ResourceClaim::of(claim).spec())),
-    ("spec.spec.devices.requests", |template| first_request(ResourceClaimTemplate::of(template).spec().spec())),
+    ("spec.spec.devices.requests", |template| {
+        first_request(ResourceClaimTemplate::of(template).spec().spec())
+    }),
     ("status.allocation.devices.results", |claim| {
         let results = ResourceClaim::of(claim).status().allocation().devices().results();
         results.iter().position(|result| result.admin_access() == Some(true))
@@ -25,20 +27,32 @@ const LISTS: [(&str, Search); 3] = [
 ];
 
 fn first_request(spec: &ResourceClaimSpec) -> Option<usize> {
-    spec.devices().requests().iter().position(|request| request.exactly().admin_access() == Some(true))
+    spec.devices()
+        .requests()
+        .iter()
+        .position(|request| request.exactly().admin_access() == Some(true))
 }
 
 /// Checks a ResourceClaim or a ResourceClaimTemplate. It is a part of their validation, and no plugin.
 pub fn validate_admin_access(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
     for (path, first) in LISTS {
         if let (Some(index), None) = (first(object), first(review.old))
-            && review.existing::<Namespace>(&NAMESPACE, review.namespace)?.metadata().labels().at(LABEL) != "true"
+            && review
+                .existing::<Namespace>(&NAMESPACE, review.namespace)?
+                .metadata()
+                .labels()
+                .at(LABEL)
+                != "true"
         {
             let field = format!("{path}[{index}].adminAccess");
             let message = format!(
                 "Forbidden: admin access to devices requires the `{LABEL}: true` label on the containing namespace"
             );
-            return Err(Refusal::Invalid(vec![Cause { reason: Reason::Forbidden, field, message }]));
+            return Err(Refusal::Invalid(vec![Cause {
+                reason: Reason::Forbidden,
+                field,
+                message,
+            }]));
         }
     }
     Ok(())

@@ -34,14 +34,20 @@ impl Default for Chain {
 impl Chain {
     /// The default plugins with those of `--enable-admission-plugins`, and without those of `--disable-admission-plugins`.
     pub fn new(enabled: &[String], disabled: &[String]) -> Result<Self, ChainError> {
-        if let Some(name) = enabled.iter().chain(disabled).find(|name| ALL.iter().all(|plugin| plugin.name != *name)) {
+        if let Some(name) = enabled
+            .iter()
+            .chain(disabled)
+            .find(|name| ALL.iter().all(|plugin| plugin.name != *name))
+        {
             return Err(ChainError::Unknown(name.clone()));
         }
         if let Some(name) = enabled.iter().find(|name| disabled.contains(name)) {
             return Err(ChainError::Contradiction(name.clone()));
         }
         let names = |list: &[String], plugin: &Plugin| list.iter().any(|name| name == plugin.name);
-        Ok(Self::of(|plugin| (plugin.is_default || names(enabled, plugin)) && !names(disabled, plugin)))
+        Ok(Self::of(|plugin| {
+            (plugin.is_default || names(enabled, plugin)) && !names(disabled, plugin)
+        }))
     }
 
     fn of(is_enabled: impl Fn(&Plugin) -> bool) -> Self {
@@ -73,6 +79,9 @@ impl Chain {
 
     fn for_kind(&self, kind: &'static Kind) -> impl Iterator<Item = &Plugin> {
         let name = kind.builtin_name();
-        self.0.iter().copied().filter(move |plugin| plugin.kinds.is_empty() || plugin.kinds.contains(&name))
+        self.0
+            .iter()
+            .copied()
+            .filter(move |plugin| plugin.kinds.is_empty() || plugin.kinds.contains(&name))
     }
 }

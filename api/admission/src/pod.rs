@@ -1,9 +1,9 @@
 //! The parts of a pod that several plugins read.
 
 use api_types::core::{
-    AzureFileVolumeSource, ConfigMapEnvSource, ConfigMapKeySelector, Container, EnvFromSource, EnvVarSource,
-    EphemeralContainer, LocalObjectReference, Pod, SecretEnvSource, SecretKeySelector, SecretProjection,
-    SecretVolumeSource, Volume, VolumeProjection,
+    AzureFileVolumeSource, ConfigMapEnvSource, ConfigMapKeySelector, Container, EnvFromSource,
+    EnvVarSource, EphemeralContainer, LocalObjectReference, Pod, SecretEnvSource,
+    SecretKeySelector, SecretProjection, SecretVolumeSource, Volume, VolumeProjection,
 };
 use api_types::{Field, View};
 
@@ -26,7 +26,10 @@ pub(crate) fn images(pod: &Pod) -> impl Iterator<Item = &str> {
 }
 
 /// The sources of one type in all projected volumes.
-pub(crate) fn projections<T: View>(pod: &Pod, type_: Field<VolumeProjection, T>) -> impl Iterator<Item = &T> {
+pub(crate) fn projections<T: View>(
+    pod: &Pod,
+    type_: Field<VolumeProjection, T>,
+) -> impl Iterator<Item = &T> {
     let sources = pod.spec().volumes().iter().flat_map(|volume| volume.projected().sources());
     sources.filter_map(move |source| source.get(type_).present())
 }
@@ -38,7 +41,8 @@ fn environment_sources(
     of_all_keys: fn(&EnvFromSource) -> Option<&str>,
 ) -> impl Iterator<Item = &str> {
     containers(pod).flat_map(move |container| {
-        let keys = container.env().iter().filter_map(move |variable| of_one_key(variable.value_from()));
+        let keys =
+            container.env().iter().filter_map(move |variable| of_one_key(variable.value_from()));
         keys.chain(container.env_from().iter().filter_map(of_all_keys))
     })
 }
@@ -59,12 +63,16 @@ fn secrets_of(volume: &Volume) -> impl Iterator<Item = &str> {
         volume.scale_io().secret_ref(),
         volume.storageos().secret_ref(),
     ];
-    names.into_iter().chain(references.map(|reference| reference.text(LocalObjectReference::NAME))).flatten()
+    names
+        .into_iter()
+        .chain(references.map(|reference| reference.text(LocalObjectReference::NAME)))
+        .flatten()
 }
 
 /// The Secrets that the volumes and the environment of a pod name.
 pub fn mounted_secrets(pod: &Pod) -> impl Iterator<Item = &str> {
-    let projected = projections(pod, VolumeProjection::SECRET).filter_map(|source| source.text(SecretProjection::NAME));
+    let projected = projections(pod, VolumeProjection::SECRET)
+        .filter_map(|source| source.text(SecretProjection::NAME));
     let of_environment = environment_sources(
         pod,
         |source| source.secret_key_ref().text(SecretKeySelector::NAME),
@@ -92,14 +100,18 @@ pub(crate) fn referenced_resource(pod: &Pod) -> Option<&'static str> {
         |source| source.config_map_key_ref().text(ConfigMapKeySelector::NAME),
         |source| source.config_map_ref().text(ConfigMapEnvSource::NAME),
     );
-    let mounts_config_map = mounts(pod, Volume::CONFIG_MAP) || projects(pod, VolumeProjection::CONFIG_MAP);
+    let mounts_config_map =
+        mounts(pod, Volume::CONFIG_MAP) || projects(pod, VolumeProjection::CONFIG_MAP);
     let has_account = !pod.spec().service_account_name().is_empty();
     let references = [
         ("serviceaccounts", has_account || projects(pod, VolumeProjection::SERVICE_ACCOUNT_TOKEN)),
         ("secrets", references_secrets(pod)),
         ("configmaps", config_maps.next().is_some() || mounts_config_map),
         ("resourceclaims", !pod.spec().resource_claims().is_empty()),
-        ("persistentvolumeclaims", mounts(pod, Volume::PERSISTENT_VOLUME_CLAIM) || mounts(pod, Volume::EPHEMERAL)),
+        (
+            "persistentvolumeclaims",
+            mounts(pod, Volume::PERSISTENT_VOLUME_CLAIM) || mounts(pod, Volume::EPHEMERAL),
+        ),
         ("csidrivers", mounts(pod, Volume::CSI)),
         ("endpoints", mounts(pod, Volume::GLUSTERFS)),
         ("clustertrustbundles", projects(pod, VolumeProjection::CLUSTER_TRUST_BUNDLE)),
@@ -117,8 +129,13 @@ mod tests {
     /// The names and types of the fields of a type of the core group.
     fn fields(type_: &str) -> Vec<(&'static str, &'static str)> {
         let head = format!("T {type_}");
-        let lines = api_types::DEFINITIONS.lines().skip_while(|line| line.trim_end_matches(" atomic") != head).skip(1);
-        let rows = lines.take_while(|line| !line.starts_with("T ")).filter_map(|line| line.strip_prefix("f "));
+        let lines = api_types::DEFINITIONS
+            .lines()
+            .skip_while(|line| line.trim_end_matches(" atomic") != head)
+            .skip(1);
+        let rows = lines
+            .take_while(|line| !line.starts_with("T "))
+            .filter_map(|line| line.strip_prefix("f "));
         rows.map(|row| Vec::from_iter(row.split(' ')))
             .map(|words| (words[0], words[1].trim_start_matches('@')))
             .collect()

@@ -64,7 +64,12 @@ pub trait Cluster {
     /// One object.
     fn get(&self, kind: &Kind, namespace: &str, name: &str) -> Option<Value>;
     /// The first `max` objects of a namespace, by name. They are decoded one at a time: all of them may not fit into memory.
-    fn list(&self, kind: &Kind, namespace: &str, max: usize) -> Box<dyn ExactSizeIterator<Item = Value>>;
+    fn list(
+        &self,
+        kind: &Kind,
+        namespace: &str,
+        max: usize,
+    ) -> Box<dyn ExactSizeIterator<Item = Value>>;
 }
 
 /// A request under review.

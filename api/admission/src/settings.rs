@@ -63,7 +63,11 @@ impl PodSecurity {
     pub fn check(&self) -> Result<(), String> {
         Policy::of_defaults(&self.defaults)?;
         check_names("exemptions.namespaces", &self.exemptions.namespaces, names::dns1123_label)?;
-        check_names("exemptions.runtimeClasses", &self.exemptions.runtime_classes, names::dns1123_subdomain)
+        check_names(
+            "exemptions.runtimeClasses",
+            &self.exemptions.runtime_classes,
+            names::dns1123_subdomain,
+        )
     }
 }
 
@@ -87,7 +91,9 @@ impl NodeSelectors {
     /// The first mistake.
     pub fn check(&self) -> Result<(), String> {
         self.by_name.iter().try_for_each(|(name, selector)| {
-            parse_labels(selector).map(drop).map_err(|fault| format!("podNodeSelectorPluginConfig.{name}: {fault}"))
+            parse_labels(selector)
+                .map(drop)
+                .map_err(|fault| format!("podNodeSelectorPluginConfig.{name}: {fault}"))
         })
     }
 }
@@ -95,7 +101,8 @@ impl NodeSelectors {
 /// The labels of `a=b,c=d`.
 pub(crate) fn parse_labels(selector: &str) -> Result<BTreeMap<&str, &str>, String> {
     let pairs = selector.split(',').filter(|_| !selector.is_empty()).map(|pair| {
-        let (key, value) = pair.split_once('=').ok_or_else(|| format!("invalid selector: [{pair}]"))?;
+        let (key, value) =
+            pair.split_once('=').ok_or_else(|| format!("invalid selector: [{pair}]"))?;
         let (key, value) = (key.trim(), value.trim());
         match names::qualified_name(key).into_iter().chain(names::label_value(value)).next() {
             Some(fault) => Err(format!("invalid selector: [{pair}]: {fault}")),
@@ -119,18 +126,22 @@ impl Tolerations {
         for (field, list) in [("default", &self.default), ("whitelist", &self.whitelist)] {
             for (index, item) in list.iter().enumerate() {
                 let toleration = Toleration::of(item);
-                let fault =
-                    match item.as_object().map(|fields| fields.keys().find(|name| !is_field_of_toleration(name))) {
-                        None => ": must be a toleration".to_owned(),
-                        Some(Some(name)) => format!(".{name}: unknown field"),
-                        _ if toleration.has(Toleration::OPERATOR) && toleration.operator().is_none() => {
-                            ".operator: must be Equal or Exists".to_owned()
-                        }
-                        _ if toleration.has(Toleration::EFFECT) && toleration.effect().is_none() => {
-                            ".effect: must be NoSchedule, PreferNoSchedule or NoExecute".to_owned()
-                        }
-                        _ => continue,
-                    };
+                let fault = match item
+                    .as_object()
+                    .map(|fields| fields.keys().find(|name| !is_field_of_toleration(name)))
+                {
+                    None => ": must be a toleration".to_owned(),
+                    Some(Some(name)) => format!(".{name}: unknown field"),
+                    _ if toleration.has(Toleration::OPERATOR)
+                        && toleration.operator().is_none() =>
+                    {
+                        ".operator: must be Equal or Exists".to_owned()
+                    }
+                    _ if toleration.has(Toleration::EFFECT) && toleration.effect().is_none() => {
+                        ".effect: must be NoSchedule, PreferNoSchedule or NoExecute".to_owned()
+                    }
+                    _ => continue,
+                };
                 return Err(format!("{field}[{index}]{fault}"));
             }
         }
@@ -167,7 +178,8 @@ impl Quota {
     /// The first mistake.
     pub fn check(&self) -> Result<(), String> {
         for (index, limited) in self.limited_resources.iter().enumerate() {
-            let is_unknown = |scope: &Value| ScopedResourceSelectorRequirement::of(scope).scope_name().is_none();
+            let is_unknown =
+                |scope: &Value| ScopedResourceSelectorRequirement::of(scope).scope_name().is_none();
             if let Some(at) = limited.match_scopes.iter().position(is_unknown) {
                 return Err(format!(
                     "limitedResources[{index}].matchScopes[{at}].scopeName: must be a scope of quotas"

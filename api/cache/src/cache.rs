@@ -37,7 +37,13 @@ struct Item {
 
 impl Cache {
     const fn new(capacity_bytes: usize) -> Self {
-        let ring = Ring { items: BTreeMap::new(), last_inserted: 0, last_evicted: 0, used_bytes: 0, capacity_bytes };
+        let ring = Ring {
+            items: BTreeMap::new(),
+            last_inserted: 0,
+            last_evicted: 0,
+            used_bytes: 0,
+            capacity_bytes,
+        };
         Self(Mutex::new(ring))
     }
 
@@ -88,7 +94,8 @@ impl Ring {
     fn shrink_to(&mut self, bytes: usize) -> Vec<Item> {
         let mut evicted = Vec::new();
         while self.used_bytes > bytes
-            && let Some((&position, _)) = self.items.range(self.last_evicted..).chain(&self.items).next()
+            && let Some((&position, _)) =
+                self.items.range(self.last_evicted..).chain(&self.items).next()
         {
             self.last_evicted = position;
             evicted.extend(self.remove(position));

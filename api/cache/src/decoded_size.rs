@@ -12,11 +12,16 @@ const FIELD_BYTES: usize = size_of::<(Text, Value)>() + 12;
 pub fn decoded_bytes(value: &Value) -> usize {
     match value {
         Value::String(text) => text_bytes(text),
-        Value::Array(items) => items.capacity() * size_of::<Value>() + items.iter().map(decoded_bytes).sum::<usize>(),
+        Value::Array(items) => {
+            items.capacity() * size_of::<Value>() + items.iter().map(decoded_bytes).sum::<usize>()
+        }
         Value::Object(fields) if !fields.is_empty() => {
             // A map doubles as it grows, from four fields on.
             let own = HEADER_BYTES + fields.len().next_power_of_two().max(4) * FIELD_BYTES;
-            own + fields.iter().map(|(name, value)| text_bytes(name) + decoded_bytes(value)).sum::<usize>()
+            own + fields
+                .iter()
+                .map(|(name, value)| text_bytes(name) + decoded_bytes(value))
+                .sum::<usize>()
         }
         _ => 0,
     }

@@ -37,7 +37,10 @@ impl<T: Send + Sync + 'static> Slot<T> {
 
         let (value, bytes) = compute();
         let value = Arc::new(value);
-        *cached = Some(Cached { value: Arc::downgrade(&value), position: CACHE.insert(value.clone(), bytes) });
+        *cached = Some(Cached {
+            value: Arc::downgrade(&value),
+            position: CACHE.insert(value.clone(), bytes),
+        });
         value
     }
 

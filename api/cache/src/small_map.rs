@@ -22,7 +22,9 @@ impl<K: Ord, V> SmallMap<K, V> {
     /// Sets the value of a key.
     pub fn insert(&mut self, key: K, value: V) {
         self.0 = match std::mem::take(self).0 {
-            Entries::One(other, its) if other != key => Entries::Tree([(other, its), (key, value)].into()),
+            Entries::One(other, its) if other != key => {
+                Entries::Tree([(other, its), (key, value)].into())
+            }
             Entries::Tree(mut tree) if !tree.is_empty() => {
                 tree.insert(key, value);
                 Entries::Tree(tree)

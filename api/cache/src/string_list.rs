@@ -66,7 +66,10 @@ mod tests {
     #[test]
     fn a_map_finds_its_keys_and_not_its_values() {
         let map = StringList::of_pairs(vec![("é", "x"), ("a", ""), ("b", "c")]);
-        assert_eq!(["a", "b", "é", "c", ""].map(|key| map.value_of(key)), [Some(""), Some("c"), Some("x"), None, None]);
+        assert_eq!(
+            ["a", "b", "é", "c", ""].map(|key| map.value_of(key)),
+            [Some(""), Some("c"), Some("x"), None, None]
+        );
         assert_eq!(map.pairs().collect::<Vec<_>>(), [("a", ""), ("b", "c"), ("é", "x")]);
     }
 }

@@ -30,18 +30,35 @@ impl Alphabet {
     pub(crate) fn reduce(expression: &Hir) -> Option<(Self, Hir)> {
         let mut parts = Parts::default();
         parts.collect(expression)?;
-        let ranges = parts.classes.iter().flat_map(|class| class.iter()).map(|range| (range.start(), range.end()));
+        let ranges = parts
+            .classes
+            .iter()
+            .flat_map(|class| class.iter())
+            .map(|range| (range.start(), range.end()));
         let ranges = ranges.chain(parts.literals.iter().map(|literal| (*literal, *literal)));
-        let edges = ranges.flat_map(|(first, last)| [Some(first), (last..=char::MAX).nth(1)]).flatten();
-        let starts: BTreeSet<char> = edges.chain(LENGTH_STARTS).filter(|start| !start.is_ascii()).collect();
+        let edges =
+            ranges.flat_map(|(first, last)| [Some(first), (last..=char::MAX).nth(1)]).flatten();
+        let starts: BTreeSet<char> =
+            edges.chain(LENGTH_STARTS).filter(|start| !start.is_ascii()).collect();
         let mut kinds = BTreeMap::new();
         let runs = starts.into_iter().map(|start| {
-            let classes = parts.classes.iter().fold(0_u128, |bits, class| bits << 1 | u128::from(has(class, start)));
-            (start, *kinds.entry((classes, start.len_utf8(), parts.literals.get(&start))).or_insert(start))
+            let classes = parts
+                .classes
+                .iter()
+                .fold(0_u128, |bits, class| bits << 1 | u128::from(has(class, start)));
+            (
+                start,
+                *kinds
+                    .entry((classes, start.len_utf8(), parts.literals.get(&start)))
+                    .or_insert(start),
+            )
         });
         let alphabet = Self(runs.collect());
         let reduce = |class: &&ClassUnicode| {
-            let letters = kinds.values().filter(|letter| has(class, **letter)).map(|letter| (*letter, *letter));
+            let letters = kinds
+                .values()
+                .filter(|letter| has(class, **letter))
+                .map(|letter| (*letter, *letter));
             let ascii = class.iter().filter(|range| range.start().is_ascii());
             let ranges = ascii.map(|range| (range.start(), range.end().min('\x7f'))).chain(letters);
             ClassUnicode::new(ranges.map(|(first, last)| ClassUnicodeRange::new(first, last)))
@@ -55,7 +72,8 @@ impl Alphabet {
         if text.is_ascii() {
             return text.into();
         }
-        let run = |letter: char| self.0[..self.0.partition_point(|(start, _)| *start <= letter)].last();
+        let run =
+            |letter: char| self.0[..self.0.partition_point(|(start, _)| *start <= letter)].last();
         text.chars().map(|letter| run(letter).map_or(letter, |(_, standing)| *standing)).collect()
     }
 }
@@ -63,8 +81,12 @@ impl Alphabet {
 impl<'a> Parts<'a> {
     fn collect(&mut self, expression: &'a Hir) -> Option<()> {
         match expression.kind() {
-            HirKind::Literal(literal) => self.literals.extend(str::from_utf8(&literal.0).ok()?.chars()),
-            HirKind::Class(Class::Unicode(class)) if !class.is_ascii() && !self.classes.contains(&class) => {
+            HirKind::Literal(literal) => {
+                self.literals.extend(str::from_utf8(&literal.0).ok()?.chars())
+            }
+            HirKind::Class(Class::Unicode(class))
+                if !class.is_ascii() && !self.classes.contains(&class) =>
+            {
                 self.classes.push(class);
             }
             other => other.subs().iter().try_for_each(|sub| self.collect(sub))?,
@@ -75,13 +97,16 @@ impl<'a> Parts<'a> {
 
 fn has(class: &ClassUnicode, letter: char) -> bool {
     let ranges = class.ranges();
-    ranges.get(ranges.partition_point(|range| range.end() < letter)).is_some_and(|range| range.start() <= letter)
+    ranges
+        .get(ranges.partition_point(|range| range.end() < letter))
+        .is_some_and(|range| range.start() <= letter)
 }
 
 fn replace_classes(expression: &Hir, reduced: &[(&ClassUnicode, ClassUnicode)]) -> Hir {
     let below = |sub: &Hir| replace_classes(sub, reduced);
     // Without the group, `(?:a+)?` would be printed as the lazy `a+?`.
-    let group = |sub: &Hir| Hir::capture(Capture { index: 1, name: None, sub: Box::new(below(sub)) });
+    let group =
+        |sub: &Hir| Hir::capture(Capture { index: 1, name: None, sub: Box::new(below(sub)) });
     match expression.kind() {
         HirKind::Class(Class::Unicode(class)) => {
             let found = reduced.iter().find(|(original, _)| *original == class);

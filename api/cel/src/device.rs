@@ -40,7 +40,9 @@ impl DeviceSelector {
         let program = env.compile(source)?;
         match program.result_type() {
             Type::Bool | Type::Dyn => Ok(Self(program)),
-            ty => Err(CompileError::ResultType(format!("must evaluate to bool or the unknown type, not {ty}"))),
+            ty => Err(CompileError::ResultType(format!(
+                "must evaluate to bool or the unknown type, not {ty}"
+            ))),
         }
     }
 
@@ -53,14 +55,22 @@ impl DeviceSelector {
     pub fn matches(&self, driver: &str, device: &Value) -> Result<bool, EvalError> {
         let fields = vec![
             ("driver".into(), driver.into()),
-            ("allowMultipleAllocations".into(), (device["allowMultipleAllocations"] == true).into()),
+            (
+                "allowMultipleAllocations".into(),
+                (device["allowMultipleAllocations"] == true).into(),
+            ),
             ("attributes".into(), by_domain(driver, &device["attributes"], attribute)?),
             ("capacity".into(), by_domain(driver, &device["capacity"], capacity)?),
         ];
-        let result = self.0.eval(&[("device", Map::build(fields, None)?)], &mut Budget::new(CALL_COST_MAX))?;
-        result
-            .as_bool()
-            .ok_or_else(|| failed(format!("CEL result of type {} could not be converted to bool", result.type_name())))
+        let result = self
+            .0
+            .eval(&[("device", Map::build(fields, None)?)], &mut Budget::new(CALL_COST_MAX))?;
+        result.as_bool().ok_or_else(|| {
+            failed(format!(
+                "CEL result of type {} could not be converted to bool",
+                result.type_name()
+            ))
+        })
     }
 }
 
@@ -77,14 +87,21 @@ fn env() -> Env {
 }
 
 /// Groups entries by the domain of their names, which is the driver's unless they have one. An unknown domain is empty.
-fn by_domain<'a>(driver: &str, entries: &'a Value, convert: fn(&Value) -> Option<Val<'_>>) -> Result<Val<'a>> {
+fn by_domain<'a>(
+    driver: &str,
+    entries: &'a Value,
+    convert: fn(&Value) -> Option<Val<'_>>,
+) -> Result<Val<'a>> {
     let mut domains = BTreeMap::<&str, Vec<_>>::new();
     for (name, entry) in entries.as_object().into_iter().flatten() {
         let (domain, id) = name.split_once('/').unwrap_or((driver, name));
-        let value = convert(entry).ok_or_else(|| failed(format!("attribute {name}: unsupported attribute value")))?;
+        let value = convert(entry)
+            .ok_or_else(|| failed(format!("attribute {name}: unsupported attribute value")))?;
         domains.entry(domain).or_default().push((id.into(), value));
     }
-    let domains = domains.into_iter().map(|(domain, entries)| Ok((domain.into(), Map::build(entries, None)?)));
+    let domains = domains
+        .into_iter()
+        .map(|(domain, entries)| Ok((domain.into(), Map::build(entries, None)?)));
     Map::build(domains.collect::<Result<_>>()?, Some(Map::build(Vec::new(), None)?))
 }
 

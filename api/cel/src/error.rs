@@ -50,7 +50,8 @@ impl Issue {
         let start = before.rfind('\n').map_or(0, |index| index + 1);
         let (row, column) = (before.matches('\n').count() + 1, before[start..].chars().count());
         let line = source[start..].lines().next().filter(|line| line.len() <= QUOTED_BYTES_MAX);
-        let quoted = line.map(|line| format!("\n | {line}\n | {}^", ".".repeat(column))).unwrap_or_default();
+        let quoted =
+            line.map(|line| format!("\n | {line}\n | {}^", ".".repeat(column))).unwrap_or_default();
         format!("ERROR: <input>:{row}:{}: {}{quoted}", column + 1, self.message)
     }
 }
@@ -87,7 +88,9 @@ pub enum EvalError {
     #[error("operation cancelled: actual cost limit exceeded")]
     CostLimit,
     /// The runs that share a budget cost too much.
-    #[error("validation failed due to running out of cost budget, no further validation rules will be run")]
+    #[error(
+        "validation failed due to running out of cost budget, no further validation rules will be run"
+    )]
     BudgetExhausted,
 }
 

@@ -28,8 +28,17 @@ pub(crate) struct Evaluator<'v, 'a> {
 }
 
 impl<'v, 'a> Evaluator<'v, 'a> {
-    pub(crate) fn new(variables: &'v [(&'v str, Val<'a>)], composed: Vec<Composed<'v, 'a>>) -> Self {
-        Self { variables, composed, locals: Vec::new(), meter: Meter::new(Budget::new(0)), depth: 0 }
+    pub(crate) fn new(
+        variables: &'v [(&'v str, Val<'a>)],
+        composed: Vec<Composed<'v, 'a>>,
+    ) -> Self {
+        Self {
+            variables,
+            composed,
+            locals: Vec::new(),
+            meter: Meter::new(Budget::new(0)),
+            depth: 0,
+        }
     }
 
     pub(crate) fn run(&mut self, plan: &Plan, budget: &mut Budget) -> Result<Val<'a>> {
@@ -42,7 +51,11 @@ impl<'v, 'a> Evaluator<'v, 'a> {
     fn eval(&mut self, plan: &Plan) -> Result<Val<'a>> {
         self.meter.step(1)?;
         self.depth += 1;
-        let result = if self.depth > RECURSION_MAX { Err(EvalError::CostLimit) } else { self.dispatch(plan) };
+        let result = if self.depth > RECURSION_MAX {
+            Err(EvalError::CostLimit)
+        } else {
+            self.dispatch(plan)
+        };
         self.depth -= 1;
         match &result {
             Ok(value) if value.depth() > VALUE_DEPTH_MAX => return Err(EvalError::CostLimit),
@@ -58,13 +71,16 @@ impl<'v, 'a> Evaluator<'v, 'a> {
         match plan {
             Plan::Constant(value) => Ok(value.clone()),
             Plan::Variable(name) => self.variable(name),
-            Plan::Local(depth) => {
-                self.meter.charge(1).and_then(|()| self.locals[self.locals.len() - 1 - depth].clone())
-            }
+            Plan::Local(depth) => self
+                .meter
+                .charge(1)
+                .and_then(|()| self.locals[self.locals.len() - 1 - depth].clone()),
             Plan::Composed(position) => self.composed(*position),
             Plan::Member(operands, access) => self.member(operands, *access),
             Plan::Call(overloads, arguments) => self.call(overloads, arguments),
-            Plan::Logic { decisive, terms } => decide(*decisive, terms.iter().map(|term| self.eval(term))),
+            Plan::Logic { decisive, terms } => {
+                decide(*decisive, terms.iter().map(|term| self.eval(term)))
+            }
             Plan::Conditional(operands) => {
                 let branch = if self.eval(&operands[0])?.bool()? { 1 } else { 2 };
                 self.eval(&operands[branch])
@@ -94,12 +110,15 @@ impl<'v, 'a> Evaluator<'v, 'a> {
     fn variable(&mut self, name: &str) -> Result<Val<'a>> {
         self.meter.charge(1)?;
         let found = self.variables.iter().find(|(known, _)| *known == name);
-        found.map(|(_, value)| value.clone()).ok_or_else(|| failed(format!("no such attribute(s): {name}")))
+        found
+            .map(|(_, value)| value.clone())
+            .ok_or_else(|| failed(format!("no such attribute(s): {name}")))
     }
 
     fn composed(&mut self, position: usize) -> Result<Val<'a>> {
         self.meter.charge(1)?;
-        let variable = self.composed.get(position).ok_or_else(|| failed("no such attribute(s): variables"))?;
+        let variable =
+            self.composed.get(position).ok_or_else(|| failed("no such attribute(s): variables"))?;
         if let Some(result) = &variable.result {
             return result.clone();
         }
@@ -107,7 +126,9 @@ impl<'v, 'a> Evaluator<'v, 'a> {
         // It is a run of its own.
         let outer_cost = std::mem::take(&mut self.meter.call_cost);
         let result = self.eval(plan).map_err(|error| match error {
-            EvalError::Failed(why) => failed(format!("composited variable {name:?} fails to evaluate: {why}")),
+            EvalError::Failed(why) => {
+                failed(format!("composited variable {name:?} fails to evaluate: {why}"))
+            }
             limit => limit,
         });
         self.meter.call_cost = outer_cost;
@@ -122,7 +143,9 @@ impl<'v, 'a> Evaluator<'v, 'a> {
             (found, Access::Presence, _) => Ok(found.is_some().into()),
             (found, Access::Optional, _) | (found, _, Val::Optional(_)) => Ok(Val::optional(found)),
             (Some(value), ..) => Ok(value),
-            (None, _, Val::List(_)) => Err(failed(format!("index out of bounds: {}", key.to_text()?))),
+            (None, _, Val::List(_)) => {
+                Err(failed(format!("index out of bounds: {}", key.to_text()?)))
+            }
             (None, ..) => Err(failed(format!("no such key: {}", key.to_text()?))),
         }
     }
@@ -131,10 +154,16 @@ impl<'v, 'a> Evaluator<'v, 'a> {
         let values = &mut [const { Val::Null }; ARGUMENTS_MAX][..arguments.len()];
         for (value, argument) in values.iter_mut().zip(arguments) {
             *value = self.eval(argument)?;
-            self.meter.read(if matches!(value, Val::List(_) | Val::Map(_)) { 0 } else { value.size() })?;
+            self.meter.read(if matches!(value, Val::List(_) | Val::Map(_)) {
+                0
+            } else {
+                value.size()
+            })?;
         }
         let Some(overload) = overloads.iter().find(|overload| overload.accepts(values)) else {
-            return Err(overloads.first().map_or_else(no_overload, |overload| overload.mismatch(values)));
+            return Err(overloads
+                .first()
+                .map_or_else(no_overload, |overload| overload.mismatch(values)));
         };
         let price = match (overload.price, arguments) {
             // Kubernetes makes a set of the literal in `x in [1, 2]`.
@@ -145,7 +174,9 @@ impl<'v, 'a> Evaluator<'v, 'a> {
         self.meter.charge(cost)?;
         let result = (overload.run)(values, &mut self.meter)?;
         if overload.allocates() {
-            self.meter.allocate(result.size() * if matches!(result, Val::List(_)) { ITEM_BYTES } else { 1 })?;
+            self.meter.allocate(
+                result.size() * if matches!(result, Val::List(_)) { ITEM_BYTES } else { 1 },
+            )?;
         }
         Ok(result)
     }
@@ -178,7 +209,9 @@ impl<'v, 'a> Evaluator<'v, 'a> {
             Val::List(list) => Box::new((0..).map(Val::Int).zip(list.iter())),
             Val::Map(map) if plan.is_paired => map.iter(),
             Val::Map(map) => Box::new(map.iter().map(|(key, _)| (Val::Null, key))),
-            other => return Err(failed(format!("got '{}', expected iterable type", other.type_name()))),
+            other => {
+                return Err(failed(format!("got '{}', expected iterable type", other.type_name())));
+            }
         };
         let rounds = entries.filter_map(|(key, value)| {
             let outer = self.locals.len();
@@ -233,14 +266,20 @@ fn decide<'a>(decisive: bool, terms: impl Iterator<Item = Result<Val<'a>>>) -> R
     undecided
 }
 
-fn fold<'a>(fold: Fold, rounds: impl Iterator<Item = (Val<'a>, Result<Val<'a>>)>) -> Result<Val<'a>> {
+fn fold<'a>(
+    fold: Fold,
+    rounds: impl Iterator<Item = (Val<'a>, Result<Val<'a>>)>,
+) -> Result<Val<'a>> {
     match fold {
         Fold::All | Fold::Exists => decide(fold == Fold::Exists, rounds.map(|(_, value)| value)),
         Fold::ExistsOne => {
-            Ok((rounds.map(|(_, value)| value?.bool().map(u64::from)).sum::<Result<u64>>()? == 1).into())
+            Ok((rounds.map(|(_, value)| value?.bool().map(u64::from)).sum::<Result<u64>>()? == 1)
+                .into())
         }
         Fold::List => rounds.map(|(_, value)| value).collect(),
-        Fold::Values => Map::build(rounds.map(|(key, value)| Ok((key, value?))).collect::<Result<_>>()?, None),
+        Fold::Values => {
+            Map::build(rounds.map(|(key, value)| Ok((key, value?))).collect::<Result<_>>()?, None)
+        }
         Fold::Entries => {
             let mut pairs = Vec::new();
             for (_, value) in rounds {

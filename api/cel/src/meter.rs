@@ -59,7 +59,8 @@ impl Meter {
     }
 
     pub(crate) fn step(&mut self, steps: usize) -> Result<()> {
-        self.budget.steps = self.budget.steps.checked_sub(steps as u64).ok_or(EvalError::BudgetExhausted)?;
+        self.budget.steps =
+            self.budget.steps.checked_sub(steps as u64).ok_or(EvalError::BudgetExhausted)?;
         Ok(())
     }
 
@@ -69,6 +70,10 @@ impl Meter {
 
     pub(crate) fn allocate(&mut self, bytes: usize) -> Result<()> {
         self.allocated = self.allocated.saturating_add(bytes);
-        if self.allocated > ALLOCATED_BYTES_MAX { Err(EvalError::CostLimit) } else { self.read(bytes) }
+        if self.allocated > ALLOCATED_BYTES_MAX {
+            Err(EvalError::CostLimit)
+        } else {
+            self.read(bytes)
+        }
     }
 }

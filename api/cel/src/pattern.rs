@@ -35,7 +35,12 @@ impl Regex {
         text: &'t str,
         read: impl FnOnce(&mut dyn Iterator<Item = (usize, &'t str)>) -> T,
     ) -> T {
-        read(&mut self.compiled.find_iter(&self.spell(text)).map(|found| (found.start(), &text[found.range()])))
+        read(
+            &mut self
+                .compiled
+                .find_iter(&self.spell(text))
+                .map(|found| (found.start(), &text[found.range()])),
+        )
     }
 
     fn spell<'t>(&self, text: &'t str) -> Cow<'t, str> {
@@ -51,10 +56,14 @@ pub fn compile_regex(source: &str) -> Result<Regex, String> {
 pub(crate) fn compile_within(source: &str, bytes_max: usize) -> Result<Regex, String> {
     let translated = translate(source);
     let (alphabet, reduced) = reduce(&translated).unzip();
-    let compiled = RegexBuilder::new(&reduced.unwrap_or(translated)).octal(true).size_limit(bytes_max).build();
+    let compiled =
+        RegexBuilder::new(&reduced.unwrap_or(translated)).octal(true).size_limit(bytes_max).build();
     compiled.map(|compiled| Regex { compiled, alphabet }).map_err(|error| {
         let text = error.to_string();
-        format!("error parsing regexp: {}: `{source}`", text.rsplit("error: ").next().unwrap_or_default())
+        format!(
+            "error parsing regexp: {}: `{source}`",
+            text.rsplit("error: ").next().unwrap_or_default()
+        )
     })
 }
 
@@ -75,7 +84,9 @@ pub fn check_syntax(source: &str) -> Result<(), String> {
             '[' => class(&mut rest, &mut String::new()),
             '(' => {
                 groups.push(1);
-                rest = rest.strip_prefix('?').map_or(rest, |flags| flags.trim_start_matches(['i', 'm', 's', 'U', '-']));
+                rest = rest
+                    .strip_prefix('?')
+                    .map_or(rest, |flags| flags.trim_start_matches(['i', 'm', 's', 'U', '-']));
                 if start.starts_with("(?") && !rest.starts_with([':', ')', 'P', '<']) {
                     take(&mut rest);
                     return fault("invalid or unsupported Perl syntax", rest);
@@ -83,7 +94,8 @@ pub fn check_syntax(source: &str) -> Result<(), String> {
             }
             ')' => count = groups.pop().unwrap_or(1),
             '{' if repeats => {
-                let bounds = take_until(&mut rest, "}").split(',').filter(|bound| !bound.is_empty());
+                let bounds =
+                    take_until(&mut rest, "}").split(',').filter(|bound| !bound.is_empty());
                 count = bounds.map(|bound| bound.parse().unwrap_or(u64::MAX)).fold(1, u64::max);
             }
             _ => {}
@@ -131,7 +143,8 @@ fn has_foreign_class(mut rest: &str) -> bool {
             Some('Q') => return false,
             Some('p' | 'P') if rest.starts_with('{') => {
                 let name = take_until(&mut rest, "}")[1..].trim_start_matches('^');
-                let is = |property| regex_syntax::parse(&format!(r"\p{{{property}={name}}}")).is_ok();
+                let is =
+                    |property| regex_syntax::parse(&format!(r"\p{{{property}={name}}}")).is_ok();
                 if !is("gc") && !is("sc") {
                     return true;
                 }
@@ -147,7 +160,8 @@ fn reduce(source: &str) -> Option<(Alphabet, String)> {
     if !source.contains(r"\p") && !source.contains(r"\P") {
         return None;
     }
-    let (alphabet, reduced) = Alphabet::reduce(&ParserBuilder::new().octal(true).build().parse(source).ok()?)?;
+    let (alphabet, reduced) =
+        Alphabet::reduce(&ParserBuilder::new().octal(true).build().parse(source).ok()?)?;
     Some((alphabet, reduced.to_string()))
 }
 
@@ -190,7 +204,10 @@ fn is_repetition(rest: &str) -> bool {
 /// Skips the name of a group, which may repeat in Go, and which nothing reads.
 fn skip_group_name(rest: &mut &str) {
     let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let name = rest.strip_prefix("?P<").or_else(|| rest.strip_prefix("?<")).filter(|name| name.starts_with(is_word));
+    let name = rest
+        .strip_prefix("?P<")
+        .or_else(|| rest.strip_prefix("?<"))
+        .filter(|name| name.starts_with(is_word));
     if let Some(after) = name.and_then(|name| name.trim_start_matches(is_word).strip_prefix('>')) {
         *rest = after;
     }
@@ -207,9 +224,15 @@ fn escape(rest: &mut &str) -> String {
         'b' | 'B' => format!(r"(?-u:\{letter})"),
         'Q' => regex::escape(take_until(rest, r"\E")),
         'p' | 'P' if rest.starts_with("{^") => {
-            format!("\\{}{{{}}}", if letter == 'p' { 'P' } else { 'p' }, &take_until(rest, "}")[2..])
+            format!(
+                "\\{}{{{}}}",
+                if letter == 'p' { 'P' } else { 'p' },
+                &take_until(rest, "}")[2..]
+            )
         }
-        'p' | 'P' | 'x' if rest.starts_with('{') => format!("\\{letter}{}}}", take_until(rest, "}")),
+        'p' | 'P' | 'x' if rest.starts_with('{') => {
+            format!("\\{letter}{}}}", take_until(rest, "}"))
+        }
         '<' | '>' => letter.to_string(),
         _ => format!("\\{letter}"),
     }
@@ -235,10 +258,14 @@ fn class(rest: &mut &str, out: &mut String) {
 }
 
 fn class_item(rest: &mut &str) -> Option<String> {
-    let is_name = |rest: &str| rest.trim_start_matches(|c: char| c.is_ascii_lowercase() || c == '^').starts_with(":]");
+    let is_name = |rest: &str| {
+        rest.trim_start_matches(|c: char| c.is_ascii_lowercase() || c == '^').starts_with(":]")
+    };
     Some(match take(rest)? {
         '\\' => escape(rest),
-        '[' if rest.strip_prefix(':').is_some_and(is_name) => format!("[{}]", take_until(rest, "]")),
+        '[' if rest.strip_prefix(':').is_some_and(is_name) => {
+            format!("[{}]", take_until(rest, "]"))
+        }
         other => regex::escape(&other.to_string()),
     })
 }
@@ -258,10 +285,14 @@ mod tests {
 
     #[test]
     fn only_categories_and_scripts_are_named_classes() {
-        let known = [r"\p{Lu}", r"[a\P{^Greek}]", r"\p{Any}", r"\pL", r"\\p{Alphabetic}", r"\Q\p{Emoji}\E"];
+        let known =
+            [r"\p{Lu}", r"[a\P{^Greek}]", r"\p{Any}", r"\pL", r"\\p{Alphabetic}", r"\Q\p{Emoji}\E"];
         assert_eq!(known.map(check_syntax), [const { Ok(()) }; 6]);
         for source in [r"\p{Alphabetic}", r"[a\P{Emoji}]", r"\p{sc=Greek}"] {
-            assert!(check_syntax(source).unwrap_err().contains("invalid character class range"), "{source}");
+            assert!(
+                check_syntax(source).unwrap_err().contains("invalid character class range"),
+                "{source}"
+            );
         }
     }
 

@@ -38,7 +38,11 @@ impl Program {
     }
 
     /// Runs it, and takes its cost from the budget.
-    pub fn eval<'a>(&self, variables: &[(&str, Val<'a>)], budget: &mut Budget) -> Result<Val<'a>, EvalError> {
+    pub fn eval<'a>(
+        &self,
+        variables: &[(&str, Val<'a>)],
+        budget: &mut Budget,
+    ) -> Result<Val<'a>, EvalError> {
         Activation::new(variables, &[]).eval(self, budget)
     }
 }
@@ -49,7 +53,11 @@ pub struct Activation<'v, 'a>(Evaluator<'v, 'a>);
 impl<'v, 'a> Activation<'v, 'a> {
     /// From values, and the names and programs of composed variables.
     pub fn new(variables: &'v [(&'v str, Val<'a>)], composed: &'v [(Text, Program)]) -> Self {
-        let composed = composed.iter().map(|(name, program)| Composed { name, plan: &program.plan, result: None });
+        let composed = composed.iter().map(|(name, program)| Composed {
+            name,
+            plan: &program.plan,
+            result: None,
+        });
         Self(Evaluator::new(variables, composed.collect()))
     }
 

@@ -67,8 +67,14 @@ impl Type {
     }
 
     /// An object with these fields and no others.
-    pub fn object<N: Into<Text>>(name: &'static str, fields: impl IntoIterator<Item = (N, Self)>) -> Self {
-        Self::Object(name, Arc::new(fields.into_iter().map(|(name, ty)| (name.into(), ty)).collect()))
+    pub fn object<N: Into<Text>>(
+        name: &'static str,
+        fields: impl IntoIterator<Item = (N, Self)>,
+    ) -> Self {
+        Self::Object(
+            name,
+            Arc::new(fields.into_iter().map(|(name, ty)| (name.into(), ty)).collect()),
+        )
     }
 
     /// Whether a value of one type may be of the other at run time.
@@ -92,7 +98,10 @@ impl Type {
                         | Self::Timestamp
                 )
             }
-            (a, b) => a.name() == b.name() && a.arguments().zip(b.arguments()).all(|(a, b)| a.fits(b, is_strict)),
+            (a, b) => {
+                a.name() == b.name()
+                    && a.arguments().zip(b.arguments()).all(|(a, b)| a.fits(b, is_strict))
+            }
         }
     }
 
@@ -101,7 +110,9 @@ impl Type {
         match (self, other) {
             (Self::Unbound, _) | (_, Self::Unbound) => true,
             (a, b) if a.arguments().next().is_none() => a.name() == b.name() && a.fits(b, true),
-            (a, b) => a.name() == b.name() && a.arguments().zip(b.arguments()).all(|(a, b)| a.is_same(b)),
+            (a, b) => {
+                a.name() == b.name() && a.arguments().zip(b.arguments()).all(|(a, b)| a.is_same(b))
+            }
         }
     }
 

@@ -8,7 +8,8 @@ use api_client::{Config, Freshness};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let length = Duration::from_secs(std::env::args().nth(1).ok_or("usage: counter SECONDS")?.parse()?);
+    let length =
+        Duration::from_secs(std::env::args().nth(1).ok_or("usage: counter SECONDS")?.parse()?);
     let key = format!("/counters/{}", UNIX_EPOCH.elapsed()?.as_nanos());
     let client = Config::from_environment()?.connect()?;
     let (_, first) = client.get(key.clone(), Freshness::Linearizable).await?;
@@ -25,7 +26,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
             seen.extend(entries.map(|entry| (entry.version, entry.mod_revision)));
         }
         if seen != [(count, revision)] {
-            return Err(format!("increment {count} took revision {revision}, but the watch saw {seen:?}").into());
+            return Err(format!(
+                "increment {count} took revision {revision}, but the watch saw {seen:?}"
+            )
+            .into());
         }
     }
     Ok(writeln!(std::io::stdout(), "exactly {count} increments")?)

@@ -27,13 +27,16 @@ pub(crate) struct PemFiles(HashMap<String, PathBuf>);
 
 impl PemFiles {
     pub(crate) fn insert(&mut self, pem: &str, path: &Path) {
-        self.0.insert(pem.to_owned(), std::path::absolute(path).unwrap_or_else(|_| path.to_owned()));
+        self.0
+            .insert(pem.to_owned(), std::path::absolute(path).unwrap_or_else(|_| path.to_owned()));
     }
 
     fn reread(&self, pem: &str) -> std::io::Result<String> {
         let Some(path) = self.0.get(pem) else { return Ok(pem.to_owned()) };
         let bytes = std::fs::read(path)?;
-        Ok(api_text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes)).into_owned())
+        Ok(api_text::decode(&bytes)
+            .unwrap_or_else(|_| String::from_utf8_lossy(&bytes))
+            .into_owned())
     }
 }
 
@@ -75,19 +78,25 @@ impl Certificates {
 }
 
 fn client_config(tls: &Tls) -> Result<Arc<ClientConfig>, BoxError> {
-    let parse = |pem: &str| CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
+    let parse =
+        |pem: &str| CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(parse(&tls.ca_pem)?);
 
     // rustls chooses no provider by itself in a program that links two.
-    let provider = CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()));
+    let provider = CryptoProvider::get_default()
+        .cloned()
+        .unwrap_or_else(|| Arc::new(ring::default_provider()));
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots);
     let mut config = if tls.cert_pem.is_empty() && tls.key_pem.is_empty() {
         builder.with_no_client_auth()
     } else {
-        builder.with_client_auth_cert(parse(&tls.cert_pem)?, PrivateKeyDer::from_pem_slice(tls.key_pem.as_bytes())?)?
+        builder.with_client_auth_cert(
+            parse(&tls.cert_pem)?,
+            PrivateKeyDer::from_pem_slice(tls.key_pem.as_bytes())?,
+        )?
     };
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config))

@@ -42,8 +42,12 @@ impl Connector {
         let is_tls = config.options.tls.is_some();
         let (scheme, default_port) = if is_tls { ("https", 443) } else { ("http", 80) };
         let origin: http::Uri = format!("{scheme}://{master}").parse()?;
-        let server = Address::new(origin.host().unwrap_or_default(), origin.port_u16().unwrap_or(default_port));
-        let server_name = is_tls.then(|| config.server_name.as_ref().unwrap_or(&server.host).clone());
+        let server = Address::new(
+            origin.host().unwrap_or_default(),
+            origin.port_u16().unwrap_or(default_port),
+        );
+        let server_name =
+            is_tls.then(|| config.server_name.as_ref().unwrap_or(&server.host).clone());
         if let Some(name) = &server_name {
             ServerName::try_from(name.as_str())?;
         }
@@ -62,7 +66,10 @@ impl Connector {
             endpoint,
             server,
             server_name,
-            certificates: Certificates::new(config.options.tls.clone().unwrap_or_default(), config.files.clone())?,
+            certificates: Certificates::new(
+                config.options.tls.clone().unwrap_or_default(),
+                config.files.clone(),
+            )?,
             proxy: proxy.map_err(|error| format!("proxy-url: {error}"))?.map(Proxy::tunneling),
             uses_environment_proxy: config.uses_environment_proxy,
         }))
@@ -71,16 +78,24 @@ impl Connector {
     /// A channel that connects when it is first used, and again after its connection has ended.
     pub(crate) fn connect(self: &Arc<Self>) -> Channel {
         let connector = self.clone();
-        Channel(self.endpoint.connect_with_connector_lazy(tower::service_fn(move |_| dial(connector.route()))))
+        Channel(
+            self.endpoint
+                .connect_with_connector_lazy(tower::service_fn(move |_| dial(connector.route()))),
+        )
     }
 
     fn route(&self) -> Route {
         let config = self.certificates.current();
         let mut route = Route::direct(self.server.clone(), None);
-        route.tls = self.server_name.clone().map(|server_name| api_http::Tls { config: config.clone(), server_name });
+        route.tls = self
+            .server_name
+            .clone()
+            .map(|server_name| api_http::Tls { config: config.clone(), server_name });
         match &self.proxy {
             Some(proxy) => route.through(proxy.clone(), &config),
-            None if self.uses_environment_proxy => route.or_through(&ProxyRules::from_environment()),
+            None if self.uses_environment_proxy => {
+                route.or_through(&ProxyRules::from_environment())
+            }
             None => route,
         }
     }
@@ -125,9 +140,15 @@ impl Service<http::Request<Body>> for Channel {
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        let Some(delivery) = request.extensions_mut().remove::<Delivery>() else { return self.0.call(request) };
+        let Some(delivery) = request.extensions_mut().remove::<Delivery>() else {
+            return self.0.call(request);
+        };
         // A master refuses a call without a message.
         let unless_withdrawn = move |data| if delivery.begin() { data } else { Bytes::new() };
-        self.0.call(request.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&unless_withdrawn)))))
+        self.0.call(
+            request.map(|body| {
+                Body::new(body.map_frame(move |frame| frame.map_data(&unless_withdrawn)))
+            }),
+        )
     }
 }

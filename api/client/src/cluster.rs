@@ -26,7 +26,10 @@ impl Client {
     ///
     /// # Errors
     /// When no master answers.
-    pub async fn create_token(&self, request: v1::CreateTokenRequest) -> Result<v1::CreateTokenResponse, Error> {
+    pub async fn create_token(
+        &self,
+        request: v1::CreateTokenRequest,
+    ) -> Result<v1::CreateTokenResponse, Error> {
         let send = |channel, request| async move { cluster(channel).create_token(request).await };
         self.masters.call(RetryPolicy::Always, request, send).await
     }
@@ -45,8 +48,13 @@ impl Client {
     /// # Errors
     /// When no master answers, or there is no leader.
     pub async fn revocations(&self) -> Result<Vec<v1::Revocation>, Error> {
-        let send = |channel, request| async move { cluster(channel).list_revocations(request).await };
-        Ok(self.masters.call(RetryPolicy::Always, v1::ListRevocationsRequest {}, send).await?.revocations)
+        let send =
+            |channel, request| async move { cluster(channel).list_revocations(request).await };
+        Ok(self
+            .masters
+            .call(RetryPolicy::Always, v1::ListRevocationsRequest {}, send)
+            .await?
+            .revocations)
     }
 
     /// Lets a master vote that was demoted. A word about what it waits for, empty when it votes.
@@ -54,7 +62,8 @@ impl Client {
     /// # Errors
     /// When there is no such member, or it may not.
     pub async fn promote(&self, member: &str) -> Result<String, Error> {
-        let send = |channel, request: Request<_>| async move { cluster(channel).promote(request).await };
+        let send =
+            |channel, request: Request<_>| async move { cluster(channel).promote(request).await };
         Ok(self.masters.call(RetryPolicy::Always, named(member), send).await?.note)
     }
 
@@ -63,7 +72,8 @@ impl Client {
     /// # Errors
     /// When there is no such member, or the rest could not go on.
     pub async fn demote(&self, member: &str) -> Result<String, Error> {
-        let send = |channel, request: Request<_>| async move { cluster(channel).demote(request).await };
+        let send =
+            |channel, request: Request<_>| async move { cluster(channel).demote(request).await };
         Ok(self.masters.call(RetryPolicy::Always, named(member), send).await?.note)
     }
 
@@ -72,7 +82,8 @@ impl Client {
     /// # Errors
     /// When there is no such member, or the rest could not go on.
     pub async fn remove(&self, member: &str) -> Result<String, Error> {
-        let send = |channel, request: Request<_>| async move { cluster(channel).remove(request).await };
+        let send =
+            |channel, request: Request<_>| async move { cluster(channel).remove(request).await };
         Ok(self.masters.call(RetryPolicy::Always, named(member), send).await?.note)
     }
 
@@ -81,7 +92,9 @@ impl Client {
     /// # Errors
     /// When there is no such member, or it does not vote or answer.
     pub async fn transfer_leadership(&self, member: &str) -> Result<String, Error> {
-        let send = |channel, request: Request<_>| async move { cluster(channel).transfer_leadership(request).await };
+        let send = |channel, request: Request<_>| async move {
+            cluster(channel).transfer_leadership(request).await
+        };
         Ok(self.masters.call(RetryPolicy::Always, named(member), send).await?.note)
     }
 }

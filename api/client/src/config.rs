@@ -59,7 +59,9 @@ impl Config {
                 let host = if host.contains(':') { format!("[{host}]") } else { host };
                 Self::from_service_account(Path::new(SERVICE_ACCOUNT), &format!("{host}:{port}"))?
             }
-            (None, None) => Self::from_kubeconfig(&std::env::home_dir().unwrap_or_default().join(".kube/config"))?,
+            (None, None) => Self::from_kubeconfig(
+                &std::env::home_dir().unwrap_or_default().join(".kube/config"),
+            )?,
         };
         if let Some(masters) = variable("TRIREME_MASTERS") {
             config.options.masters = masters.split(',').map(str::to_owned).collect();
@@ -84,8 +86,10 @@ impl Config {
     /// # Errors
     /// [`Error::Setup`] when the file cannot be read or used.
     pub fn from_kubeconfig(path: &Path) -> Result<Self, Error> {
-        let invalid = |error: api_kubeconfig::Error| Error::Setup(format!("{}: {error}", path.display()));
-        let file = Kubeconfig::read(path, parse_yaml).map_err(|error| Error::Setup(error.to_string()))?;
+        let invalid =
+            |error: api_kubeconfig::Error| Error::Setup(format!("{}: {error}", path.display()));
+        let file =
+            Kubeconfig::read(path, parse_yaml).map_err(|error| Error::Setup(error.to_string()))?;
         let context = file.context(None).map_err(invalid)?;
         let cluster = file.cluster(&context.cluster).map_err(invalid)?;
         let user = file.user(&context.user).map_err(invalid)?;
@@ -102,7 +106,8 @@ impl Config {
             let reason = "insecure-skip-tls-verify is not supported; use certificate-authority and tls-server-name";
             return Err(Error::Setup(format!("{}: {reason}", path.display())));
         }
-        let optional = |content: &Content| if content.is_set() { content.pem() } else { Ok(String::new()) };
+        let optional =
+            |content: &Content| if content.is_set() { content.pem() } else { Ok(String::new()) };
         let tls = Tls {
             ca_pem: cluster.certificate_authority.pem().map_err(invalid)?,
             cert_pem: optional(&user.client_certificate).map_err(invalid)?,
@@ -121,11 +126,20 @@ impl Config {
 
         let token = user.token_file.map(Token::File).or(user.token.map(Token::Text));
         let direct = Self::new(&endpoint(&cluster.server).map_err(invalid)?, tls, token);
-        Ok(Self { server_name: cluster.tls_server_name, proxy_url: cluster.proxy_url, files, ..direct })
+        Ok(Self {
+            server_name: cluster.tls_server_name,
+            proxy_url: cluster.proxy_url,
+            files,
+            ..direct
+        })
     }
 
     fn new(master: &str, tls: Tls, token: Option<Token>) -> Self {
-        Self { token, ..Options { masters: vec![master.to_owned()], tls: Some(tls), deadline: DEADLINE }.into() }
+        Self {
+            token,
+            ..Options { masters: vec![master.to_owned()], tls: Some(tls), deadline: DEADLINE }
+                .into()
+        }
     }
 
     /// A client; it connects when it is first used.
@@ -142,7 +156,8 @@ fn variable(name: &str) -> Option<String> {
 }
 
 fn read(path: &Path) -> Result<String, Error> {
-    std::fs::read_to_string(path).map_err(|error| Error::Setup(format!("{}: {error}", path.display())))
+    std::fs::read_to_string(path)
+        .map_err(|error| Error::Setup(format!("{}: {error}", path.display())))
 }
 
 /// The first YAML document, with all scalars as strings, `true` or null.
@@ -159,9 +174,16 @@ fn parse_yaml(bytes: &[u8]) -> Result<Value, String> {
             Event::SequenceEnd => Value::Array(open.pop().unwrap_or_default()),
             Event::MappingEnd => {
                 let items = open.pop().unwrap_or_default();
-                items.chunks(2).filter_map(|pair| Some((pair[0].as_str()?, pair.get(1)?.clone()))).collect()
+                items
+                    .chunks(2)
+                    .filter_map(|pair| Some((pair[0].as_str()?, pair.get(1)?.clone())))
+                    .collect()
             }
-            Event::Scalar(value, ScalarStyle::Plain, ..) if matches!(&*value, "" | "null" | "~") => Value::Null,
+            Event::Scalar(value, ScalarStyle::Plain, ..)
+                if matches!(&*value, "" | "null" | "~") =>
+            {
+                Value::Null
+            }
             Event::Scalar(value, ScalarStyle::Plain, ..) if value == "true" => Value::from(true),
             Event::Scalar(value, ..) => Value::from(&*value),
             Event::Alias(..) => return Err("YAML aliases are not supported".to_owned()),
@@ -181,10 +203,10 @@ mod tests {
 
     #[test]
     fn utf16_with_wrapped_base64_is_read() {
-        let text =
-            "\u{feff}clusters:\n- name: c\n  cluster:\n    certificate-authority-data: |\n      YWJj\n      ZGVm\n";
+        let text = "\u{feff}clusters:\n- name: c\n  cluster:\n    certificate-authority-data: |\n      YWJj\n      ZGVm\n";
         let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let cluster = Kubeconfig::new(Path::new("config"), parse_yaml(&bytes).unwrap()).cluster("c").unwrap();
+        let cluster =
+            Kubeconfig::new(Path::new("config"), parse_yaml(&bytes).unwrap()).cluster("c").unwrap();
         assert_eq!(cluster.certificate_authority.pem().unwrap(), "abcdef");
     }
 }

@@ -15,7 +15,8 @@ impl Client {
     /// # Errors
     /// As [`Client::get`].
     pub async fn leader(&self, name: &str) -> Result<Option<v1::Entry>, Error> {
-        let (candidates, _) = self.list(format!("{name}/"), Freshness::Linearizable).collect().await?;
+        let (candidates, _) =
+            self.list(format!("{name}/"), Freshness::Linearizable).collect().await?;
         Ok(candidates.into_iter().min_by_key(|entry| entry.create_revision))
     }
 
@@ -62,7 +63,8 @@ impl LeaderWatch {
 
             // A part of a revision could show a leader that the rest deletes.
             let is_whole = self.watch.as_ref().and_then(Watch::progress) >= Some(self.last_change);
-            let leader = self.candidates.values().min_by_key(|entry| entry.create_revision).cloned();
+            let leader =
+                self.candidates.values().min_by_key(|entry| entry.create_revision).cloned();
             if is_whole && self.reported.as_ref() != Some(&leader) {
                 self.reported = Some(leader.clone());
                 return Ok(leader);
@@ -72,7 +74,8 @@ impl LeaderWatch {
 
     async fn update(&mut self) -> Result<(), Error> {
         let Some(watch) = &mut self.watch else {
-            let (entries, revision) = self.client.list(self.prefix.clone(), Freshness::Linearizable).collect().await?;
+            let (entries, revision) =
+                self.client.list(self.prefix.clone(), Freshness::Linearizable).collect().await?;
             self.candidates = entries.into_iter().map(|entry| (entry.key.clone(), entry)).collect();
             self.watch = Some(self.client.watch(self.prefix.clone(), Some(revision)));
             return Ok(());

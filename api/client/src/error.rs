@@ -53,7 +53,10 @@ impl Error {
 
 impl From<Status> for Error {
     fn from(status: Status) -> Self {
-        let floor = status.metadata().get("trireme-compacted-revision").and_then(|floor| floor.to_str().ok());
+        let floor = status
+            .metadata()
+            .get("trireme-compacted-revision")
+            .and_then(|floor| floor.to_str().ok());
         match floor.and_then(|floor| floor.parse().ok()) {
             Some(floor) => Self::Compacted { floor },
             None => Self::Refused(Box::new(status)),
@@ -63,7 +66,8 @@ impl From<Status> for Error {
 
 /// Whether the request has not left this process, or a master says that it changed nothing.
 pub(crate) fn was_not_applied(status: &Status) -> bool {
-    status.metadata().get("trireme-applied").is_some_and(|applied| applied == "no") || is_connect_failure(status)
+    status.metadata().get("trireme-applied").is_some_and(|applied| applied == "no")
+        || is_connect_failure(status)
 }
 
 fn causes(status: &Status) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
@@ -77,7 +81,8 @@ pub(crate) fn is_connect_failure(status: &Status) -> bool {
 /// Whether the handshake rejected the master's certificate. One that is not valid yet soon may be.
 pub(crate) fn is_untrusted(status: &Status) -> bool {
     use rustls::CertificateError::{NotValidYet, NotValidYetContext};
-    let tls = causes(status).find_map(|error| error.downcast_ref::<std::io::Error>()?.get_ref()?.downcast_ref());
+    let tls = causes(status)
+        .find_map(|error| error.downcast_ref::<std::io::Error>()?.get_ref()?.downcast_ref());
     matches!(tls, Some(rustls::Error::InvalidCertificate(reason)) if !matches!(reason, NotValidYet | NotValidYetContext { .. }))
 }
 
@@ -109,7 +114,11 @@ mod tests {
     #[test]
     fn an_error_says_whether_to_try_again() {
         let check = |status: Status, passes: bool, untouched: bool| {
-            assert_eq!((is_transient(&status), was_not_applied(&status)), (passes, untouched), "{status:?}");
+            assert_eq!(
+                (is_transient(&status), was_not_applied(&status)),
+                (passes, untouched),
+                "{status:?}"
+            );
         };
         check(Status::unavailable("stopping"), true, false);
         check(Status::invalid_argument("key must not be empty"), false, false);

@@ -89,7 +89,11 @@ impl List {
             keys = v1::KeyRange { start: start.into(), end: Some(end_of(&self.prefix)) };
         }
         let freshness = self.revision.map_or(self.freshness, Freshness::Exact);
-        let request = v1::ListRequest { keys: Some(keys), freshness: Some(freshness.into()), ..Default::default() };
+        let request = v1::ListRequest {
+            keys: Some(keys),
+            freshness: Some(freshness.into()),
+            ..Default::default()
+        };
         let send = |channel, mut request: tonic::Request<_>| async move {
             // A deadline of the call would end the stream with it.
             request.metadata_mut().remove("grpc-timeout");

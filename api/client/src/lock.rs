@@ -75,7 +75,12 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::lock`].
-    pub async fn campaign(&self, name: &str, value: impl Into<Bytes>, ttl_seconds: i64) -> Result<Lock, Error> {
+    pub async fn campaign(
+        &self,
+        name: &str,
+        value: impl Into<Bytes>,
+        ttl_seconds: i64,
+    ) -> Result<Lock, Error> {
         Lock::owning(self.session(ttl_seconds).await?, name, value.into()).acquire().await
     }
 }
@@ -110,7 +115,9 @@ impl Candidate {
     async fn send_put(&self) -> Result<v1::TxnResponse, Error> {
         let then = vec![v1::Op { op: Some(v1::op::Op::Put(self.put.clone())) }];
         let client = self.session.client.with_own_request_id(&self.request_id);
-        client.txn(v1::TxnRequest { compares: self.compares.clone(), then, ..Default::default() }).await
+        client
+            .txn(v1::TxnRequest { compares: self.compares.clone(), then, ..Default::default() })
+            .await
     }
 
     async fn dequeue(&mut self) -> Result<(), Error> {
@@ -129,7 +136,8 @@ impl Candidate {
         let outcome = self.session.while_alive(Box::pin(self.send_put())).await?;
         match outcome {
             Ok(response) => {
-                self.key_state = if response.succeeded { KeyState::Present } else { KeyState::Absent };
+                self.key_state =
+                    if response.succeeded { KeyState::Present } else { KeyState::Absent };
                 Ok(response.succeeded.then_some(response.revision))
             }
             Err(Error::OutcomeUnknown(cause)) => Err(Error::TimedOut(cause)),
@@ -170,8 +178,9 @@ impl Lock {
     async fn acquire(mut self) -> Result<Self, Error> {
         self.candidate.enqueue().await?;
         let Candidate { session, prefix, put, .. } = &self.candidate;
-        self.token =
-            session.while_alive(Box::pin(lock_queue::until_first(&session.client, prefix, &put.key))).await??;
+        self.token = session
+            .while_alive(Box::pin(lock_queue::until_first(&session.client, prefix, &put.key)))
+            .await??;
         Ok(self)
     }
 

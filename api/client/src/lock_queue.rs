@@ -9,15 +9,20 @@ use crate::masters::PAUSE_MAX;
 use crate::{Client, Error, Freshness};
 
 /// Waits until a key is the oldest with its prefix, and returns its create revision.
-pub(crate) async fn until_first(client: &Client, prefix: &Bytes, key: &Bytes) -> Result<u64, Error> {
+pub(crate) async fn until_first(
+    client: &Client,
+    prefix: &Bytes,
+    key: &Bytes,
+) -> Result<u64, Error> {
     loop {
-        let (mut queue, revision) = match client.list(prefix.clone(), Freshness::Linearizable).collect().await {
-            Err(error) if is_outage(&error) || matches!(error, Error::Compacted { .. }) => {
-                sleep(PAUSE_MAX).await;
-                continue;
-            }
-            listed => listed?,
-        };
+        let (mut queue, revision) =
+            match client.list(prefix.clone(), Freshness::Linearizable).collect().await {
+                Err(error) if is_outage(&error) || matches!(error, Error::Compacted { .. }) => {
+                    sleep(PAUSE_MAX).await;
+                    continue;
+                }
+                listed => listed?,
+            };
         queue.sort_by_key(|entry| entry.create_revision);
         let predecessor = match queue.iter().position(|entry| entry.key == *key) {
             None => return Err(Error::LockLost),

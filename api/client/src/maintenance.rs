@@ -62,10 +62,16 @@ impl Backup {
     /// # Errors
     /// When the stream breaks, or what comes is not what was sent.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        let broken = |what: &str| Error::from(Status::data_loss(format!("the backup was interrupted: {what}")));
+        let broken = |what: &str| {
+            Error::from(Status::data_loss(format!("the backup was interrupted: {what}")))
+        };
         match self.stream.message().await? {
-            Some(chunk) if self.total.is_some() || chunk.offset != self.received => Err(broken("a chunk out of order")),
-            Some(chunk) if crc32c::crc32c(&chunk.data) != chunk.checksum => Err(broken("a chunk is damaged")),
+            Some(chunk) if self.total.is_some() || chunk.offset != self.received => {
+                Err(broken("a chunk out of order"))
+            }
+            Some(chunk) if crc32c::crc32c(&chunk.data) != chunk.checksum => {
+                Err(broken("a chunk is damaged"))
+            }
             Some(chunk) => {
                 self.received += chunk.data.len() as u64;
                 self.total = chunk.total;

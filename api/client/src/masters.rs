@@ -106,9 +106,12 @@ impl Client {
         }
         let mut channels = Vec::new();
         for master in &config.options.masters {
-            let connector =
-                Connector::new(master, config).map_err(|error| Error::Setup(format!("{master}: {error}")))?;
-            channels.push(MasterChannel { channel: watch::Sender::new(connector.connect()), connector });
+            let connector = Connector::new(master, config)
+                .map_err(|error| Error::Setup(format!("{master}: {error}")))?;
+            channels.push(MasterChannel {
+                channel: watch::Sender::new(connector.connect()),
+                connector,
+            });
         }
         let masters = Masters {
             // Clients begin at different masters, so that they share the load.
@@ -128,7 +131,13 @@ impl Client {
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         let timeout = timeout.min(TIMEOUT_MAX);
-        Self { masters: Arc::new(Masters { timeout, is_callers_timeout: true, ..Masters::clone(&self.masters) }) }
+        Self {
+            masters: Arc::new(Masters {
+                timeout,
+                is_callers_timeout: true,
+                ..Masters::clone(&self.masters)
+            }),
+        }
     }
 
     /// A client on the same connections for one write, which has this id; a random one if it is empty. After
@@ -143,14 +152,24 @@ impl Client {
         }
         let request_id = if id.is_empty() { None } else { id.parse().ok() };
         Ok(Self {
-            masters: Arc::new(Masters { request_id, may_be_resend: !id.is_empty(), ..Masters::clone(&self.masters) }),
+            masters: Arc::new(Masters {
+                request_id,
+                may_be_resend: !id.is_empty(),
+                ..Masters::clone(&self.masters)
+            }),
         })
     }
 
     /// As [`Client::with_request_id`], with an id from [`random_id`].
     pub(crate) fn with_own_request_id(&self, id: &str) -> Self {
         let request_id = id.parse().ok();
-        Self { masters: Arc::new(Masters { request_id, may_be_resend: false, ..Masters::clone(&self.masters) }) }
+        Self {
+            masters: Arc::new(Masters {
+                request_id,
+                may_be_resend: false,
+                ..Masters::clone(&self.masters)
+            }),
+        }
     }
 }
 
@@ -172,7 +191,10 @@ impl Masters {
     /// With attempts that are short enough for a lease.
     pub(crate) fn for_lease(&self) -> Self {
         // A timeout too short for any round trip says nothing about the master.
-        Self { attempt_limit: (self.timeout / LEASE_ATTEMPTS).clamp(PAUSE_MAX, SILENCE_LIMIT), ..self.clone() }
+        Self {
+            attempt_limit: (self.timeout / LEASE_ATTEMPTS).clamp(PAUSE_MAX, SILENCE_LIMIT),
+            ..self.clone()
+        }
     }
 
     /// Waits for a master's response, unless another call finds that master silent in the meantime.
@@ -192,14 +214,16 @@ impl Masters {
     /// Switches to the next master after a failure of this one, unless another call has done so.
     pub(crate) fn fail_over(&self, number: usize) {
         // Losing the race means that another call has moved on.
-        let _ = self.current.compare_exchange(number, number + 1, Ordering::Relaxed, Ordering::Relaxed);
+        let _ =
+            self.current.compare_exchange(number, number + 1, Ordering::Relaxed, Ordering::Relaxed);
     }
 
     /// Replaces a connection whose certificate may have expired, so that the files are read again. Returns whether it did.
     pub(crate) fn renew_identity(&self, number: usize, status: &Status) -> bool {
         let master = self.master(number);
-        let may_be_renewed =
-            status.code() == Code::Unauthenticated && self.token.is_none() && master.connector.certificates.has_files();
+        let may_be_renewed = status.code() == Code::Unauthenticated
+            && self.token.is_none()
+            && master.connector.certificates.has_files();
         if may_be_renewed {
             master.channel.send_replace(master.connector.connect());
         }
@@ -224,9 +248,10 @@ impl Masters {
                 .map_err(|error| Status::unauthenticated(format!("{}: {error}", path.display())))?,
         };
         let value = format!("Bearer {}", token.trim()).parse();
-        request
-            .metadata_mut()
-            .insert("authorization", value.map_err(|_| Status::unauthenticated("the token must be one line"))?);
+        request.metadata_mut().insert(
+            "authorization",
+            value.map_err(|_| Status::unauthenticated("the token must be one line"))?,
+        );
         Ok(request)
     }
 
@@ -248,12 +273,17 @@ impl Masters {
             _ => error,
         };
         if self.timeout.is_zero() {
-            return Err(undecided(self.timeout_error("the timeout passed before the call".to_owned())));
+            return Err(undecided(
+                self.timeout_error("the timeout passed before the call".to_owned()),
+            ));
         }
         let until = self.until();
         let mut backoff = Backoff::of(self);
         let template = self.request(()).map_err(|status| undecided(status.into()))?;
-        let id = self.request_id.clone().unwrap_or_else(|| random_id().parse().expect("digits are ASCII"));
+        let id = self
+            .request_id
+            .clone()
+            .unwrap_or_else(|| random_id().parse().expect("digits are ASCII"));
         let mut limit = self.attempt_limit;
         let mut attempts = Attempts::default();
         loop {
@@ -267,32 +297,38 @@ impl Masters {
             if retry == RetryPolicy::WithId {
                 request.metadata_mut().insert("idempotency-key", id.clone());
                 // Masters of earlier releases would ignore the id, but they refuse gzip. A message need not use the encoding.
-                request.metadata_mut().insert("grpc-encoding", AsciiMetadataValue::from_static("gzip"));
+                request
+                    .metadata_mut()
+                    .insert("grpc-encoding", AsciiMetadataValue::from_static("gzip"));
             }
 
-            let mut status = match tokio::time::timeout(left.min(limit), send(channel, request)).await {
-                Ok(Ok(response)) => return Ok(response.into_inner()),
-                Ok(Err(status)) => status,
-                Err(elapsed) => {
-                    if limit < left {
-                        let master = self.master(number);
-                        master.channel.send_replace(master.connector.connect());
-                        attempts.timeouts += 1;
-                        if attempts.timeouts.is_multiple_of(self.channels.len()) {
-                            limit *= 2;
+            let mut status =
+                match tokio::time::timeout(left.min(limit), send(channel, request)).await {
+                    Ok(Ok(response)) => return Ok(response.into_inner()),
+                    Ok(Err(status)) => status,
+                    Err(elapsed) => {
+                        if limit < left {
+                            let master = self.master(number);
+                            master.channel.send_replace(master.connector.connect());
+                            attempts.timeouts += 1;
+                            if attempts.timeouts.is_multiple_of(self.channels.len()) {
+                                limit *= 2;
+                            }
                         }
+                        let mut status = Status::unavailable(NO_RESPONSE);
+                        status.set_source(Arc::new(elapsed));
+                        status
                     }
-                    let mut status = Status::unavailable(NO_RESPONSE);
-                    status.set_source(Arc::new(elapsed));
-                    status
-                }
-            };
-            attempts.has_just_renewed = !attempts.has_just_renewed && self.renew_identity(number, &status);
+                };
+            attempts.has_just_renewed =
+                !attempts.has_just_renewed && self.renew_identity(number, &status);
             if attempts.has_just_renewed {
                 continue;
             }
             if status.source_is_transport() && delivery.withdraw() {
-                status.metadata_mut().insert("trireme-applied", AsciiMetadataValue::from_static("no"));
+                status
+                    .metadata_mut()
+                    .insert("trireme-applied", AsciiMetadataValue::from_static("no"));
             } else {
                 attempts.was_sent = true;
             }
@@ -300,10 +336,13 @@ impl Masters {
             // Also when this call cannot be repeated: the next one must not wait for the same master.
             if is_transient(&status) || is_outcome_open(&status) {
                 self.fail_over(number);
-                attempts.may_be_applied |= retry == RetryPolicy::WithId && !was_not_applied(&status);
+                attempts.may_be_applied |=
+                    retry == RetryPolicy::WithId && !was_not_applied(&status);
             } else if attempts.may_be_applied && is_inconclusive(&status) {
                 return Err(attempts.error(status, self));
-            } else if retry == RetryPolicy::WithId && status.code() == Code::Unimplemented && self.request_id.is_none()
+            } else if retry == RetryPolicy::WithId
+                && status.code() == Code::Unimplemented
+                && self.request_id.is_none()
             {
                 retry = RetryPolicy::IfNotApplied;
                 limit = Duration::MAX;
@@ -365,13 +404,20 @@ fn is_outcome_open(status: &Status) -> bool {
 
 /// Whether a master may say this before it looks up the request id, so that it tells nothing about an earlier attempt.
 fn is_inconclusive(status: &Status) -> bool {
-    matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied | Code::Unimplemented | Code::Internal)
+    matches!(
+        status.code(),
+        Code::Unauthenticated | Code::PermissionDenied | Code::Unimplemented | Code::Internal
+    )
 }
 
 /// The status when the call may be repeated; otherwise the error for the caller.
 fn repeatable(retry: RetryPolicy, status: Status) -> Result<Status, Error> {
-    let passes = is_transient(&status) || (retry == RetryPolicy::WithId && is_outcome_open(&status));
-    if retry == RetryPolicy::IfNotApplied && (passes || is_outcome_open(&status)) && !was_not_applied(&status) {
+    let passes =
+        is_transient(&status) || (retry == RetryPolicy::WithId && is_outcome_open(&status));
+    if retry == RetryPolicy::IfNotApplied
+        && (passes || is_outcome_open(&status))
+        && !was_not_applied(&status)
+    {
         return Err(Error::OutcomeUnknown(status.message().to_owned()));
     }
     if passes { Ok(status) } else { Err(status.into()) }
@@ -450,7 +496,8 @@ mod tests {
             if says_no {
                 status.metadata_mut().insert("trireme-applied", "no".parse().unwrap());
             }
-            let found = (then(RetryPolicy::IfNotApplied, &status), then(RetryPolicy::Always, &status));
+            let found =
+                (then(RetryPolicy::IfNotApplied, &status), then(RetryPolicy::Always, &status));
             assert_eq!(found, (write, read), "{status:?}");
         };
         check(Code::Unavailable, true, Then::Repeated, Then::Repeated);
@@ -478,8 +525,12 @@ mod tests {
     #[tokio::test]
     async fn a_timeout_sends_the_next_call_to_another_master() {
         let masters = ["127.0.0.1:1", "127.0.0.1:2"].map(str::to_owned).to_vec();
-        let client = Client::new(&Options { masters, tls: None, deadline: Duration::from_millis(10) }).unwrap();
-        for (code, moves) in [(None, 1), (Some(Code::DeadlineExceeded), 1), (Some(Code::NotFound), 0)] {
+        let client =
+            Client::new(&Options { masters, tls: None, deadline: Duration::from_millis(10) })
+                .unwrap();
+        for (code, moves) in
+            [(None, 1), (Some(Code::DeadlineExceeded), 1), (Some(Code::NotFound), 0)]
+        {
             let before = client.masters.channel().0;
             let send = |_, _| async move {
                 let Some(code) = code else { return std::future::pending().await };
@@ -493,7 +544,9 @@ mod tests {
     #[tokio::test]
     async fn a_write_keeps_its_id_and_drops_it_only_when_that_is_safe() {
         let masters = vec!["127.0.0.1:1".to_owned()];
-        let client = Client::new(&Options { masters, tls: None, deadline: Duration::from_secs(60) }).unwrap();
+        let client =
+            Client::new(&Options { masters, tls: None, deadline: Duration::from_secs(60) })
+                .unwrap();
         for (failures, expected, is_unknown) in [
             (&[Code::Unavailable, Code::DeadlineExceeded][..], &[true, true, true][..], false),
             (&[Code::Unimplemented], &[true, false], false),
@@ -504,12 +557,18 @@ mod tests {
             let send = |_, request: Request<()>| {
                 let failure = failures.get(ids.borrow().len());
                 ids.borrow_mut().push(request.metadata().get("idempotency-key").cloned());
-                std::future::ready(failure.map_or(Ok(Response::new(())), |code| Err(Status::new(*code, ""))))
+                std::future::ready(
+                    failure.map_or(Ok(Response::new(())), |code| Err(Status::new(*code, ""))),
+                )
             };
             let outcome = client.masters.call(RetryPolicy::WithId, (), send).await;
             let ids = ids.into_inner();
-            let has_first_id: Vec<bool> = ids.iter().map(|id| id.is_some() && *id == ids[0]).collect();
-            assert_eq!((&has_first_id[..], matches!(outcome, Err(Error::OutcomeUnknown(_)))), (expected, is_unknown));
+            let has_first_id: Vec<bool> =
+                ids.iter().map(|id| id.is_some() && *id == ids[0]).collect();
+            assert_eq!(
+                (&has_first_id[..], matches!(outcome, Err(Error::OutcomeUnknown(_)))),
+                (expected, is_unknown)
+            );
         }
     }
 
@@ -518,34 +577,54 @@ mod tests {
         // A proxy that accepts the connection, and never opens the tunnel.
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = silent.local_addr().unwrap().to_string();
-        let options = Options { masters: vec![address.clone()], tls: None, deadline: Duration::from_millis(50) };
-        let client = Config { proxy_url: Some(format!("http://{address}")), ..options.into() }.connect().unwrap();
+        let options = Options {
+            masters: vec![address.clone()],
+            tls: None,
+            deadline: Duration::from_millis(50),
+        };
+        let client = Config { proxy_url: Some(format!("http://{address}")), ..options.into() }
+            .connect()
+            .unwrap();
         assert!(matches!(client.put("a", "").await, Err(Error::Unreachable(_))));
-        assert!(matches!(client.with_timeout(Duration::ZERO).put("a", "").await, Err(Error::TimedOut(_))));
-        assert!(matches!(client.with_request_id("mine").unwrap().put("a", "").await, Err(Error::OutcomeUnknown(_))));
+        assert!(matches!(
+            client.with_timeout(Duration::ZERO).put("a", "").await,
+            Err(Error::TimedOut(_))
+        ));
+        assert!(matches!(
+            client.with_request_id("mine").unwrap().put("a", "").await,
+            Err(Error::OutcomeUnknown(_))
+        ));
         assert!(matches!(client.with_request_id("é"), Err(Error::Setup(_))));
     }
 
     #[tokio::test]
     async fn only_the_callers_own_timeout_is_timed_out() {
         let deadline = Duration::from_millis(10);
-        let client = Client::new(&Options { masters: vec!["127.0.0.1:1".to_owned()], tls: None, deadline }).unwrap();
+        let client =
+            Client::new(&Options { masters: vec!["127.0.0.1:1".to_owned()], tls: None, deadline })
+                .unwrap();
         let unanswered = |_, request: Request<()>| {
             assert!(request.extensions().get::<Delivery>().unwrap().begin());
             std::future::pending::<Result<Response<()>, Status>>()
         };
-        let read = async |client: &Client| client.masters.call(RetryPolicy::Always, (), unanswered).await;
+        let read =
+            async |client: &Client| client.masters.call(RetryPolicy::Always, (), unanswered).await;
         assert!(matches!(read(&client).await, Err(Error::Unreachable(_))));
         assert!(matches!(read(&client.with_timeout(deadline)).await, Err(Error::TimedOut(_))));
 
         let endless = client.with_timeout(Duration::MAX);
-        endless.masters.call(RetryPolicy::Always, (), |_, _| async { Ok(Response::new(())) }).await.unwrap();
+        endless
+            .masters
+            .call(RetryPolicy::Always, (), |_, _| async { Ok(Response::new(())) })
+            .await
+            .unwrap();
     }
 
     #[tokio::test]
     async fn a_master_that_moved_on_is_left_once() {
         let masters = ["127.0.0.1:1", "127.0.0.1:2"].map(str::to_owned).to_vec();
-        let client = Client::new(&Options { masters, tls: None, deadline: Duration::from_secs(1) }).unwrap();
+        let client =
+            Client::new(&Options { masters, tls: None, deadline: Duration::from_secs(1) }).unwrap();
         let (number, _) = client.masters.channel();
         client.masters.fail_over(number);
         client.masters.fail_over(number);

@@ -30,7 +30,10 @@ impl Client {
     ///
     /// # Errors
     /// What the API refuses, and when no master answers.
-    pub async fn list_objects(&self, request: v1::ListObjectsRequest) -> Result<v1::ObjectList, Error> {
+    pub async fn list_objects(
+        &self,
+        request: v1::ListObjectsRequest,
+    ) -> Result<v1::ObjectList, Error> {
         let send = |channel, request| async move { objects(channel).list(request).await };
         self.masters.call(RetryPolicy::Always, request, send).await
     }
@@ -48,7 +51,10 @@ impl Client {
     ///
     /// # Errors
     /// What the API refuses, and when no master answers.
-    pub async fn purge_history(&self, request: v1::HistorySelector) -> Result<v1::PurgeHistoryResponse, Error> {
+    pub async fn purge_history(
+        &self,
+        request: v1::HistorySelector,
+    ) -> Result<v1::PurgeHistoryResponse, Error> {
         let send = |channel, request| async move { objects(channel).purge_history(request).await };
         self.masters.call(RetryPolicy::Always, request, send).await
     }
@@ -57,7 +63,10 @@ impl Client {
     ///
     /// # Errors
     /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the deadline.
-    pub async fn create_object(&self, request: v1::WriteObjectRequest) -> Result<v1::Object, Error> {
+    pub async fn create_object(
+        &self,
+        request: v1::WriteObjectRequest,
+    ) -> Result<v1::Object, Error> {
         let send = |channel, request| async move { objects(channel).create(request).await };
         self.masters.call(RetryPolicy::WithId, request, send).await
     }
@@ -66,7 +75,10 @@ impl Client {
     ///
     /// # Errors
     /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the deadline.
-    pub async fn update_object(&self, request: v1::WriteObjectRequest) -> Result<v1::Object, Error> {
+    pub async fn update_object(
+        &self,
+        request: v1::WriteObjectRequest,
+    ) -> Result<v1::Object, Error> {
         let send = |channel, request| async move { objects(channel).update(request).await };
         self.masters.call(RetryPolicy::WithId, request, send).await
     }
@@ -84,7 +96,10 @@ impl Client {
     ///
     /// # Errors
     /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the deadline.
-    pub async fn delete_object(&self, request: v1::DeleteObjectRequest) -> Result<v1::Object, Error> {
+    pub async fn delete_object(
+        &self,
+        request: v1::DeleteObjectRequest,
+    ) -> Result<v1::Object, Error> {
         let send = |channel, request| async move { objects(channel).delete(request).await };
         self.masters.call(RetryPolicy::WithId, request, send).await
     }
@@ -97,7 +112,8 @@ impl Client {
         &self,
         request: v1::DeleteCollectionRequest,
     ) -> Result<v1::DeleteCollectionResponse, Error> {
-        let send = |channel, request| async move { objects(channel).delete_collection(request).await };
+        let send =
+            |channel, request| async move { objects(channel).delete_collection(request).await };
         self.masters.call(RetryPolicy::WithId, request, send).await
     }
 
@@ -117,9 +133,17 @@ impl Client {
     /// [`Error::Setup`] without one: such a watch could not go on at another master.
     pub fn watch_objects(&self, request: v1::WatchObjectsRequest) -> Result<ObjectWatch, Error> {
         if request.resource_version.is_empty() {
-            return Err(Error::Setup("a watch begins at the resource_version of a list".to_owned()));
+            return Err(Error::Setup(
+                "a watch begins at the resource_version of a list".to_owned(),
+            ));
         }
-        Ok(ObjectWatch { masters: self.masters.clone(), request, master: 0, stream: None, held: VecDeque::new() })
+        Ok(ObjectWatch {
+            masters: self.masters.clone(),
+            request,
+            master: 0,
+            stream: None,
+            held: VecDeque::new(),
+        })
     }
 }
 
@@ -159,7 +183,9 @@ impl ObjectWatch {
                     backoff.check_trust(&status)?;
                     tokio::time::sleep(backoff.next()).await;
                 }
-                Err(status) if !has_just_renewed && self.masters.renew_identity(self.master, &status) => {
+                Err(status)
+                    if !has_just_renewed && self.masters.renew_identity(self.master, &status) =>
+                {
                     has_just_renewed = true
                 }
                 Err(status) => return Err(status.into()),
@@ -173,10 +199,16 @@ impl ObjectWatch {
             closed => {
                 let (master, channel) = self.masters.channel();
                 self.master = master;
-                closed.insert(objects(channel).watch(self.masters.request(self.request.clone())?).await?.into_inner())
+                closed.insert(
+                    objects(channel)
+                        .watch(self.masters.request(self.request.clone())?)
+                        .await?
+                        .into_inner(),
+                )
             }
         };
-        let event = stream.message().await?.ok_or_else(|| Status::unavailable("the watch ended"))?;
+        let event =
+            stream.message().await?.ok_or_else(|| Status::unavailable("the watch ended"))?;
         let is_initial = self.request.resource_version == "0";
         let is_bookmark = event.r#type() == v1::object_event::Type::Bookmark;
         if (!is_initial || is_bookmark)

@@ -45,7 +45,12 @@ impl Client {
         // The grant may have spent more than a TTL on finding a master.
         let deadline = watch::Sender::new(Instant::now() + ttl);
         client.renew_lease(lease.id).await?;
-        let state = Arc::new(SessionState { client, runtime: Handle::current(), lease: lease.id, deadline });
+        let state = Arc::new(SessionState {
+            client,
+            runtime: Handle::current(),
+            lease: lease.id,
+            deadline,
+        });
         let session = Session { state: state.clone() };
         tokio::spawn(async move { state.while_alive(state.keep_alive(ttl)).await });
         Ok(session)
@@ -70,7 +75,10 @@ impl Session {
 
     /// Ends the session and revokes its lease, which releases its locks. If that fails, the lease expires.
     pub async fn close(&self) {
-        let client = self.state.client.with_timeout(self.state.remaining().min(self.state.client.masters.timeout));
+        let client = self
+            .state
+            .client
+            .with_timeout(self.state.remaining().min(self.state.client.masters.timeout));
         self.state.end();
         let _ = client.revoke_lease(self.lease()).await;
     }

@@ -27,7 +27,11 @@ impl Client {
     ///
     /// # Errors
     /// When no master answers, or the revision is compacted.
-    pub async fn get(&self, key: impl Into<Bytes>, freshness: Freshness) -> Result<(Option<v1::Entry>, u64), Error> {
+    pub async fn get(
+        &self,
+        key: impl Into<Bytes>,
+        freshness: Freshness,
+    ) -> Result<(Option<v1::Entry>, u64), Error> {
         let request = v1::GetRequest { key: key.into(), freshness: Some(freshness.into()) };
         let send = |channel, request| async move { store_client(channel).get(request).await };
         let response = self.masters.call(RetryPolicy::Always, request, send).await?;
@@ -65,7 +69,10 @@ impl Client {
     /// As [`Client::txn`].
     pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<u64, Error> {
         let put = v1::op::Op::Put(v1::PutOp { key: key.into(), value: value.into(), lease: 0 });
-        Ok(self.txn(v1::TxnRequest { then: vec![v1::Op { op: Some(put) }], ..Default::default() }).await?.revision)
+        Ok(self
+            .txn(v1::TxnRequest { then: vec![v1::Op { op: Some(put) }], ..Default::default() })
+            .await?
+            .revision)
     }
 
     /// Writes a key when its last change has this revision (0: when it is not there). `None` when it has another.
@@ -79,15 +86,19 @@ impl Client {
         mod_revision: u64,
     ) -> Result<Option<u64>, Error> {
         let key = key.into();
-        let wanted = i64::try_from(mod_revision).map_err(|_| Error::Setup("no revision is so high".to_owned()))?;
+        let wanted = i64::try_from(mod_revision)
+            .map_err(|_| Error::Setup("no revision is so high".to_owned()))?;
         let compare = v1::Compare {
             keys: Some(one(key.clone())),
             relation: v1::compare::Relation::Equal.into(),
             operand: Some(v1::compare::Operand::ModRevision(wanted)),
         };
         let put = v1::op::Op::Put(v1::PutOp { key, value: value.into(), lease: 0 });
-        let txn =
-            v1::TxnRequest { compares: vec![compare], then: vec![v1::Op { op: Some(put) }], ..Default::default() };
+        let txn = v1::TxnRequest {
+            compares: vec![compare],
+            then: vec![v1::Op { op: Some(put) }],
+            ..Default::default()
+        };
         let response = self.txn(txn).await?;
         Ok(response.succeeded.then_some(response.revision))
     }
@@ -104,7 +115,10 @@ impl Client {
             operand: Some(v1::compare::Operand::Version(0)),
         };
         let then = vec![v1::Op { op: Some(v1::op::Op::Delete(v1::DeleteOp { keys })) }];
-        Ok(self.txn(v1::TxnRequest { compares: vec![exists], then, ..Default::default() }).await?.succeeded)
+        Ok(self
+            .txn(v1::TxnRequest { compares: vec![exists], then, ..Default::default() })
+            .await?
+            .succeeded)
     }
 
     /// Creates a lease.
@@ -112,8 +126,12 @@ impl Client {
     /// # Errors
     /// As [`Client::txn`].
     pub async fn grant_lease(&self, ttl_seconds: i64) -> Result<v1::Lease, Error> {
-        let send = |channel, request| async move { store_client(channel).grant_lease(request).await };
-        self.masters.for_lease().call(RetryPolicy::WithId, v1::GrantLeaseRequest { ttl_seconds }, send).await
+        let send =
+            |channel, request| async move { store_client(channel).grant_lease(request).await };
+        self.masters
+            .for_lease()
+            .call(RetryPolicy::WithId, v1::GrantLeaseRequest { ttl_seconds }, send)
+            .await
     }
 
     /// Gives a lease its full time again.
@@ -121,7 +139,8 @@ impl Client {
     /// # Errors
     /// `NOT_FOUND` when the lease has ended.
     pub async fn renew_lease(&self, id: i64) -> Result<v1::Lease, Error> {
-        let send = |channel, request| async move { store_client(channel).renew_lease(request).await };
+        let send =
+            |channel, request| async move { store_client(channel).renew_lease(request).await };
         self.masters.for_lease().call(RetryPolicy::Always, v1::LeaseRef { id }, send).await
     }
 
@@ -139,7 +158,8 @@ impl Client {
     /// # Errors
     /// `NOT_FOUND` when the lease has ended.
     pub async fn revoke_lease(&self, id: i64) -> Result<v1::RevokeLeaseResponse, Error> {
-        let send = |channel, request| async move { store_client(channel).revoke_lease(request).await };
+        let send =
+            |channel, request| async move { store_client(channel).revoke_lease(request).await };
         self.masters.for_lease().call(RetryPolicy::WithId, v1::LeaseRef { id }, send).await
     }
 }

@@ -9,7 +9,9 @@ use crate::masters::ANSWER_BYTES_MAX;
 
 /// The service on one connection.
 pub(crate) fn store_client(channel: Channel) -> StoreClient<Channel> {
-    StoreClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).max_encoding_message_size(ANSWER_BYTES_MAX)
+    StoreClient::new(channel)
+        .max_decoding_message_size(ANSWER_BYTES_MAX)
+        .max_encoding_message_size(ANSWER_BYTES_MAX)
 }
 
 /// The keys with a prefix.

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
@@ -13,7 +15,8 @@ use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 /// # Errors
 /// When the provider speaks neither TLS 1.2 nor 1.3.
 pub fn unverified_tls(provider: Arc<CryptoProvider>) -> Result<ClientConfig, Error> {
-    let mut config = config(AnyCertificate(Some(provider.signature_verification_algorithms)), provider)?;
+    let mut config =
+        config(AnyCertificate(Some(provider.signature_verification_algorithms)), provider)?;
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(config)
 }
@@ -27,8 +30,12 @@ pub fn probe_tls(provider: Arc<CryptoProvider>) -> Result<ClientConfig, Error> {
 }
 
 fn config(verifier: AnyCertificate, provider: Arc<CryptoProvider>) -> Result<ClientConfig, Error> {
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
+    let builder =
+        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    Ok(builder
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_no_client_auth())
 }
 
 /// The signature schemes that Go's client offers.

@@ -41,7 +41,8 @@ impl Position {
         let known = self.skip.min(message.events.len());
         self.skip -= known;
         message.events.drain(..known);
-        let revision = |event: &v1::Event| event.entry.as_ref().map_or(0, |entry| entry.mod_revision);
+        let revision =
+            |event: &v1::Event| event.entry.as_ref().map_or(0, |entry| entry.mod_revision);
         if self.progress.is_none_or(|progress| message.progress > progress) {
             self.progress = Some(message.progress);
             self.beyond = 0;
@@ -53,7 +54,12 @@ impl Position {
 }
 
 impl Watch {
-    pub(crate) fn new(masters: Arc<Masters>, keys: v1::KeyRange, after: Option<u64>, with_previous: bool) -> Self {
+    pub(crate) fn new(
+        masters: Arc<Masters>,
+        keys: v1::KeyRange,
+        after: Option<u64>,
+        with_previous: bool,
+    ) -> Self {
         let position = Position { progress: after, ..Position::default() };
         Self { masters, keys, with_previous, position, stream: None }
     }
@@ -109,7 +115,11 @@ impl Watch {
             with_previous: self.with_previous,
         };
         self.position.resume();
-        match self.masters.unless_silent(number, store_client(channel).watch(self.masters.request(request)?)).await {
+        match self
+            .masters
+            .unless_silent(number, store_client(channel).watch(self.masters.request(request)?))
+            .await
+        {
             Ok(response) => {
                 self.stream = Some((number, response.into_inner()));
                 Ok(())
@@ -129,14 +139,20 @@ mod tests {
 
     fn message(progress: u64, events: &[(u64, &'static str)]) -> v1::WatchResponse {
         let event = |(revision, key): &(u64, &'static str)| v1::Event {
-            entry: Some(v1::Entry { key: (*key).into(), mod_revision: *revision, ..Default::default() }),
+            entry: Some(v1::Entry {
+                key: (*key).into(),
+                mod_revision: *revision,
+                ..Default::default()
+            }),
             ..Default::default()
         };
         v1::WatchResponse { events: events.iter().map(event).collect(), progress }
     }
 
     fn keys(events: &[v1::Event]) -> Vec<String> {
-        let key = |event: &v1::Event| String::from_utf8_lossy(&event.entry.as_ref().unwrap().key).into_owned();
+        let key = |event: &v1::Event| {
+            String::from_utf8_lossy(&event.entry.as_ref().unwrap().key).into_owned()
+        };
         events.iter().map(key).collect()
     }
 
@@ -163,6 +179,9 @@ mod tests {
         position.resume();
         assert_eq!(keys(&position.take(message(1, &[(2, "a")]))), Vec::<String>::new());
         position.resume();
-        assert_eq!(keys(&position.take(message(2, &[(2, "a"), (2, "b"), (2, "c"), (2, "d")]))), ["d"]);
+        assert_eq!(
+            keys(&position.take(message(2, &[(2, "a"), (2, "b"), (2, "c"), (2, "d")]))),
+            ["d"]
+        );
     }
 }

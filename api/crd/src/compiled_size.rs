@@ -32,9 +32,12 @@ pub(crate) fn compiled_bytes(schema: &Value) -> usize {
                     pending.extend(properties.values());
                 }
                 ("items" | "additionalProperties" | "not", _) => pending.push(value),
-                ("allOf" | "anyOf" | "oneOf" | "x-kubernetes-validations", Value::Array(all)) => pending.extend(all),
+                ("allOf" | "anyOf" | "oneOf" | "x-kubernetes-validations", Value::Array(all)) => {
+                    pending.extend(all)
+                }
                 ("rule" | "messageExpression", Value::String(source)) => {
-                    bytes += source.len() * BYTES_PER_CHARACTER + source.matches("matches(").count() * PATTERN_BYTES;
+                    bytes += source.len() * BYTES_PER_CHARACTER
+                        + source.matches("matches(").count() * PATTERN_BYTES;
                 }
                 ("pattern", Value::String(source)) if patterns.insert(source) => {
                     bytes += PATTERN_BYTES + source.len() * BYTES_PER_CHARACTER;
@@ -49,7 +52,10 @@ pub(crate) fn compiled_bytes(schema: &Value) -> usize {
 /// The size of a table with these columns.
 pub(crate) fn printer_bytes(columns: &[PrinterColumn]) -> usize {
     let of_column = |column: &PrinterColumn| {
-        NODE_BYTES + column.name.len() + column.description.len() + column.json_path.len() * BYTES_PER_CHARACTER
+        NODE_BYTES
+            + column.name.len()
+            + column.description.len()
+            + column.json_path.len() * BYTES_PER_CHARACTER
     };
     NODE_BYTES + columns.iter().map(of_column).sum::<usize>()
 }

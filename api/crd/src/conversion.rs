@@ -46,12 +46,24 @@ struct ConversionResponse {
 }
 
 /// The request to convert objects to the version of a kind.
-pub fn review<'a>(webhook: &WebhookConversion, uid: &'a str, to: &Kind, objects: &'a [Value]) -> ConversionReview<'a> {
-    let version = webhook.conversion_review_versions().iter().find(|version| matches!(*version, "v1" | "v1beta1"));
+pub fn review<'a>(
+    webhook: &WebhookConversion,
+    uid: &'a str,
+    to: &Kind,
+    objects: &'a [Value],
+) -> ConversionReview<'a> {
+    let version = webhook
+        .conversion_review_versions()
+        .iter()
+        .find(|version| matches!(*version, "v1" | "v1beta1"));
     ConversionReview {
         kind: "ConversionReview",
         api_version: if version == Some("v1beta1") { V1_BETA } else { V1 },
-        request: ConversionRequest { uid, desired_api_version: to.api_version().to_string(), objects },
+        request: ConversionRequest {
+            uid,
+            desired_api_version: to.api_version().to_string(),
+            objects,
+        },
     }
 }
 
@@ -59,14 +71,20 @@ pub fn review<'a>(webhook: &WebhookConversion, uid: &'a str, to: &Kind, objects:
 ///
 /// # Errors
 /// With the end of the sentence "conversion webhook for <kind> …".
-pub fn converted(review: &ConversionReview<'_>, answer: &Value, to: &Kind) -> Result<Vec<Value>, String> {
+pub fn converted(
+    review: &ConversionReview<'_>,
+    answer: &Value,
+    to: &Kind,
+) -> Result<Vec<Value>, String> {
     let response = response(review, answer).map_err(|why| format!("failed: {why}"))?;
     let (sent, returned) = (review.request.objects, response.converted_objects);
     if sent.len() != returned.len() {
         return Err(format!("returned {} objects, expected {}", returned.len(), sent.len()));
     }
-    let objects =
-        sent.iter().zip(returned).map(|(sent, returned)| accept(View::of(sent), View::from_json(returned), to));
+    let objects = sent
+        .iter()
+        .zip(returned)
+        .map(|(sent, returned)| accept(View::of(sent), View::from_json(returned), to));
     objects.map(|object| object.map_err(|why| format!("returned invalid object: {why}"))).collect()
 }
 
@@ -78,10 +96,15 @@ fn response(review: &ConversionReview<'_>, answer: &Value) -> Result<ConversionR
     if review.api_version == V1 {
         if (api_version, kind) != (V1, review.kind) {
             let found = api_schema::apply::gvk(answer);
-            return Err(format!("expected webhook response of {V1}, Kind=ConversionReview, got {found}"));
+            return Err(format!(
+                "expected webhook response of {V1}, Kind=ConversionReview, got {found}"
+            ));
         }
         if response.uid != review.request.uid {
-            return Err(format!("expected response.uid={:?}, got {:?}", review.request.uid, response.uid));
+            return Err(format!(
+                "expected response.uid={:?}, got {:?}",
+                review.request.uid, response.uid
+            ));
         }
     }
     let result = Status::of(&response.result);
@@ -92,7 +115,11 @@ fn response(review: &ConversionReview<'_>, answer: &Value) -> Result<ConversionR
     }
 }
 
-fn accept(sent: &PartialObjectMetadata, mut returned: PartialObjectMetadata, to: &Kind) -> Result<Value, String> {
+fn accept(
+    sent: &PartialObjectMetadata,
+    mut returned: PartialObjectMetadata,
+    to: &Kind,
+) -> Result<Value, String> {
     let (expected, found) = (to.api_version(), returned.api_version());
     if found != expected {
         return Err(format!("invalid groupVersion (expected {expected}, received {found})"));
@@ -100,7 +127,9 @@ fn accept(sent: &PartialObjectMetadata, mut returned: PartialObjectMetadata, to:
     let (before, after) = (sent.metadata(), returned.metadata());
     let identity = [ObjectMeta::NAME, ObjectMeta::NAMESPACE, ObjectMeta::UID]
         .map(|field| (field.name(), before.get(field), after.get(field)));
-    for (field, sent, returned) in [("kind", sent.kind(), returned.kind())].into_iter().chain(identity) {
+    for (field, sent, returned) in
+        [("kind", sent.kind(), returned.kind())].into_iter().chain(identity)
+    {
         if sent != returned {
             return Err(format!("must have the same {field}: {sent} != {returned}"));
         }
@@ -108,7 +137,8 @@ fn accept(sent: &PartialObjectMetadata, mut returned: PartialObjectMetadata, to:
     let mut metadata = before.clone();
     for field in [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS] {
         // A list in place of the map is copied too, so that the check below refuses it.
-        if after.get(field).is_empty() && after.json_at(field).as_array().is_none_or(Vec::is_empty) {
+        if after.get(field).is_empty() && after.json_at(field).as_array().is_none_or(Vec::is_empty)
+        {
             metadata.remove(field);
         } else {
             metadata.copy_from(after, field);
@@ -118,6 +148,7 @@ fn accept(sent: &PartialObjectMetadata, mut returned: PartialObjectMetadata, to:
     returned.set_metadata(metadata);
     let object = returned.into_json();
     let mut causes = meta::validate(to, &object).into_iter();
-    let fault = causes.find(|cause| matches!(&*cause.field, "metadata.labels" | "metadata.annotations"));
+    let fault =
+        causes.find(|cause| matches!(&*cause.field, "metadata.labels" | "metadata.annotations"));
     fault.map_or(Ok(object), |cause| Err(cause.to_string()))
 }

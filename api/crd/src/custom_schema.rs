@@ -55,7 +55,11 @@ impl CustomSchema {
 pub fn name_from_status(causes: &mut Causes) {
     for cause in causes {
         if let Some(below) = cause.field.strip_prefix("status.") {
-            cause.message = cause.message.replacen(&format!("{} in body", cause.field), &format!("{below} in body"), 1);
+            cause.message = cause.message.replacen(
+                &format!("{} in body", cause.field),
+                &format!("{below} in body"),
+                1,
+            );
         }
     }
 }

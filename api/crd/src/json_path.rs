@@ -69,7 +69,8 @@ fn step(text: &str) -> Option<(Step, &str)> {
         return Some((subscript(inner.trim())?, rest));
     }
     let text = text.strip_prefix('.')?;
-    let end = text.match_indices(['.', '[']).map(|(at, _)| at).find(|at| !text[..*at].ends_with('\\'));
+    let end =
+        text.match_indices(['.', '[']).map(|(at, _)| at).find(|at| !text[..*at].ends_with('\\'));
     let (name, rest) = text.split_at(end.unwrap_or(text.len()));
     Some((if name == "*" { Step::Wildcard } else { Step::Field(name.replace('\\', "")) }, rest))
 }
@@ -92,10 +93,14 @@ fn subscript(text: &str) -> Option<Step> {
 
 fn filter(text: &str) -> Option<Step> {
     let text = text.trim().strip_prefix('@')?;
-    let Some(at) = text.find(['=', '!', '<', '>']) else { return Some(Step::Filter(JsonPath::parse(text)?, None)) };
-    let (operator, literal) =
-        OPERATORS.iter().find_map(|(sign, operator)| Some((*operator, text[at..].strip_prefix(sign)?.trim())))?;
-    let literal = unquoted(literal).map(Value::from).or_else(|| api_json::from_str(literal).ok())?;
+    let Some(at) = text.find(['=', '!', '<', '>']) else {
+        return Some(Step::Filter(JsonPath::parse(text)?, None));
+    };
+    let (operator, literal) = OPERATORS
+        .iter()
+        .find_map(|(sign, operator)| Some((*operator, text[at..].strip_prefix(sign)?.trim())))?;
+    let literal =
+        unquoted(literal).map(Value::from).or_else(|| api_json::from_str(literal).ok())?;
     Some(Step::Filter(JsonPath::parse(&text[..at])?, Some((operator, literal))))
 }
 
@@ -103,22 +108,25 @@ fn search<'v>(steps: &[Step], value: &'v Value, visits_left: &mut usize) -> Opti
     *visits_left = visits_left.checked_sub(1)?;
     let Some((step, rest)) = steps.split_first() else { return Some(value) };
     let items = value.as_array().map_or(&[][..], |items| items);
-    let mut children = items.iter().chain(value.as_object().into_iter().flat_map(|fields| fields.values()));
+    let mut children =
+        items.iter().chain(value.as_object().into_iter().flat_map(|fields| fields.values()));
     match step {
         Step::Field(name) => search(rest, value.get(name.as_str())?, visits_left),
         Step::Slice(start, end) => {
-            let place = |index: i64| usize::try_from(if index < 0 { index + items.len() as i64 } else { index }).ok();
+            let place = |index: i64| {
+                usize::try_from(if index < 0 { index + items.len() as i64 } else { index }).ok()
+            };
             let selected = items.get(place(*start)?..end.map_or(Some(items.len()), place)?)?;
             selected.iter().find_map(|item| search(rest, item, visits_left))
         }
         Step::Wildcard => children.find_map(|child| search(rest, child, visits_left)),
-        Step::Descent => {
-            search(rest, value, visits_left).or_else(|| children.find_map(|child| search(steps, child, visits_left)))
-        }
+        Step::Descent => search(rest, value, visits_left)
+            .or_else(|| children.find_map(|child| search(steps, child, visits_left))),
         Step::Filter(path, comparison) => items.iter().find_map(|item| {
             let found = search(&path.0, item, visits_left)?;
-            let holds =
-                comparison.as_ref().is_none_or(|(operator, literal)| compare(found, literal).is_some_and(operator));
+            let holds = comparison
+                .as_ref()
+                .is_none_or(|(operator, literal)| compare(found, literal).is_some_and(operator));
             if holds { search(rest, item, visits_left) } else { None }
         }),
     }
@@ -140,8 +148,7 @@ mod tests {
 
     #[test]
     fn the_first_selected_value_is_found() {
-        let object =
-            json!({"labels": {"a.io/b-c": 1}, "list": [{"type": "A", "n": 2}, {"type": "B", "n": 3, "only": 4}]});
+        let object = json!({"labels": {"a.io/b-c": 1}, "list": [{"type": "A", "n": 2}, {"type": "B", "n": 3, "only": 4}]});
         for (path, expected) in [
             (r".labels.a\.io/b-c", Some(1)),
             (r".labels['a\.io/b-c']", Some(1)),
@@ -159,8 +166,16 @@ mod tests {
             (".list[-3].n", None),
             (".missing", None),
         ] {
-            assert_eq!(JsonPath::parse(path).unwrap().first(&object).and_then(Value::as_i64), expected, "{path}");
+            assert_eq!(
+                JsonPath::parse(path).unwrap().first(&object).and_then(Value::as_i64),
+                expected,
+                "{path}"
+            );
         }
-        assert!([".list[", "list", ".a[?(@.b=)]"].into_iter().all(|path| JsonPath::parse(path).is_none()));
+        assert!(
+            [".list[", "list", ".a[?(@.b=)]"]
+                .into_iter()
+                .all(|path| JsonPath::parse(path).is_none())
+        );
     }
 }

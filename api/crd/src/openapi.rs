@@ -4,7 +4,8 @@ use api_json::{Map, Value, json};
 use api_kinds::Kind;
 use api_kinds::path::{has, is_true, items, remove};
 use api_schema::openapi::{
-    Dialect, SwaggerFragment, list_schema_name, members, standard_properties, swagger_paths, v3_paths,
+    Dialect, SwaggerFragment, list_schema_name, members, standard_properties, swagger_paths,
+    v3_paths,
 };
 use bytes::Bytes;
 
@@ -32,7 +33,9 @@ impl Section {
         match self {
             Self::V2Paths => swagger_paths(kind),
             Self::V2Schemas => members(&schemas(kind, &source(), Dialect::V2).into()),
-            Self::V2Protobuf => SwaggerFragment::of_custom(kind, schemas(kind, &source(), Dialect::V2)).protobuf(),
+            Self::V2Protobuf => {
+                SwaggerFragment::of_custom(kind, schemas(kind, &source(), Dialect::V2)).protobuf()
+            }
             Self::V3Paths => v3_paths(kind),
             Self::V3Schemas => members(&schemas(kind, &source(), Dialect::V3).into()),
         }
@@ -96,17 +99,23 @@ fn publish(schema: &mut Value, dialect: Dialect) {
     }
     if is_true(schema, "x-kubernetes-embedded-resource") && has(schema, "type") {
         add_standard_properties(schema, "ObjectMeta", dialect);
-        let others = items(schema, "required").iter().filter(|name| *name != "kind" && *name != "apiVersion");
+        let others = items(schema, "required")
+            .iter()
+            .filter(|name| *name != "kind" && *name != "apiVersion");
         schema["required"] = others.cloned().chain(["kind".into(), "apiVersion".into()]).collect();
     }
 }
 
 /// Drops what v2 cannot say, so that its clients refuse no valid object.
 fn reduce_to_v2(schema: &mut Value) {
-    let is_nullable = |name: &Value| is_true(&schema["properties"][name.as_str().unwrap_or_default()], "nullable");
-    let required: Vec<Value> = items(schema, "required").iter().filter(|name| !is_nullable(name)).cloned().collect();
+    let is_nullable = |name: &Value| {
+        is_true(&schema["properties"][name.as_str().unwrap_or_default()], "nullable")
+    };
+    let required: Vec<Value> =
+        items(schema, "required").iter().filter(|name| !is_nullable(name)).cloned().collect();
     let is_container = schema["type"] == "object" || schema["type"] == "array";
-    let is_open = is_true(schema, "nullable") || (is_true(schema, PRESERVES) && (is_container || !has(schema, "type")));
+    let is_open = is_true(schema, "nullable")
+        || (is_true(schema, PRESERVES) && (is_container || !has(schema, "type")));
     let Some(keywords) = schema.as_object_mut() else { return };
     keywords.retain(|keyword, _| match keyword.as_str() {
         "allOf" | "anyOf" | "oneOf" | "not" | "nullable" | "default" | "required" => false,

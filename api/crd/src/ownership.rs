@@ -26,9 +26,11 @@ struct Builder {
 
 impl Builder {
     fn structure(&mut self, node: &Node, preserves: bool) -> Type {
-        let is_implied = |name: &str| node.is_resource && matches!(name, "apiVersion" | "kind" | "metadata");
+        let is_implied =
+            |name: &str| node.is_resource && matches!(name, "apiVersion" | "kind" | "metadata");
         let declared = node.properties.iter().filter(|(name, _)| !is_implied(name));
-        let mut fields: Vec<Field> = declared.map(|(name, below)| self.field(name, below)).collect();
+        let mut fields: Vec<Field> =
+            declared.map(|(name, below)| self.field(name, below)).collect();
         if node.is_resource {
             fields.extend(["apiVersion", "kind"].map(|name| Field::new(name, Type::String)));
             fields.push(Field::new("metadata", self.metadata.clone()));
@@ -57,9 +59,9 @@ impl Builder {
         match node.ty {
             JsonType::Any => UNTYPED,
             JsonType::Object => self.structure(node, preserves),
-            JsonType::Array => {
-                Type::List(Box::new(node.items.as_ref().map_or(UNTYPED, |item| self.ty(item, preserves))))
-            }
+            JsonType::Array => Type::List(Box::new(
+                node.items.as_ref().map_or(UNTYPED, |item| self.ty(item, preserves)),
+            )),
             JsonType::String => Type::String,
             JsonType::Integer | JsonType::Number => Type::Number,
             JsonType::Boolean => Type::Boolean,

@@ -18,7 +18,13 @@ impl Printer {
             json_path: ".metadata.creationTimestamp".to_owned(),
             ..PrinterColumn::default()
         });
-        Self(columns.iter().chain(&age).map(|column| (column.clone(), JsonPath::parse(&column.json_path))).collect())
+        Self(
+            columns
+                .iter()
+                .chain(&age)
+                .map(|column| (column.clone(), JsonPath::parse(&column.json_path)))
+                .collect(),
+        )
     }
 
     /// `columnDefinitions` of a Table.
@@ -39,8 +45,13 @@ impl Printer {
 
     /// The cells of an object, one for each definition.
     pub fn cells(&self, object: &Value, now_us: i64) -> Vec<Cell> {
-        let others = self.0.iter().map(|(column, path)| cell(&column.ty, path.as_ref()?.first(object)?, now_us));
-        std::iter::once(object["metadata"]["name"].clone()).chain(others.map(Option::unwrap_or_default)).collect()
+        let others = self
+            .0
+            .iter()
+            .map(|(column, path)| cell(&column.ty, path.as_ref()?.first(object)?, now_us));
+        std::iter::once(object["metadata"]["name"].clone())
+            .chain(others.map(Option::unwrap_or_default))
+            .collect()
     }
 }
 
@@ -48,11 +59,13 @@ impl Printer {
 fn cell(ty: &str, value: &Value, now_us: i64) -> Option<Cell> {
     match (ty, value) {
         (_, Value::Null) => None,
-        ("string", Value::String(_)) | ("number", Value::Number(_)) | ("boolean", Value::Bool(_)) => {
-            Some(value.clone())
-        }
+        ("string", Value::String(_))
+        | ("number", Value::Number(_))
+        | ("boolean", Value::Bool(_)) => Some(value.clone()),
         ("string", _) => Some(value.to_string().into()),
-        ("integer", _) => value.as_i64().or(value.as_f64().map(|number| number as i64)).map(Value::from),
+        ("integer", _) => {
+            value.as_i64().or(value.as_f64().map(|number| number as i64)).map(Value::from)
+        }
         ("date", Value::String(text)) if time::parse(text).is_none() => Some("<invalid>".into()),
         ("date", Value::String(text)) => Some(time::age(Some(text), now_us).into()),
         _ => None,

@@ -47,10 +47,18 @@ impl ParsedDefinition {
     /// Reads a stored definition; `None` unless it is established.
     pub fn read(json: &[u8], revision: u64) -> Option<Arc<Self>> {
         let crd = Crd::parse(json)?;
-        let compiled =
-            |kind| Compiled { kind, schema: Slot::default(), printer: Slot::default(), openapi: Default::default() };
-        let versions =
-            crd.spec.versions.iter().map(|version| crd.kind(&version.name).map(compiled)).collect::<Option<_>>()?;
+        let compiled = |kind| Compiled {
+            kind,
+            schema: Slot::default(),
+            printer: Slot::default(),
+            openapi: Default::default(),
+        };
+        let versions = crd
+            .spec
+            .versions
+            .iter()
+            .map(|version| crd.kind(&version.name).map(compiled))
+            .collect::<Option<_>>()?;
         let storage_index = crd.spec.versions.iter().position(|version| version.storage)?;
         Some(Arc::new(Self { crd, revision, versions, storage_index }))
     }
@@ -58,7 +66,10 @@ impl ParsedDefinition {
 
 impl CustomResource {
     /// The resource of a definition. `json` returns what that was read from.
-    pub fn new(parsed: Arc<ParsedDefinition>, json: impl Fn() -> Bytes + Send + Sync + 'static) -> Arc<Self> {
+    pub fn new(
+        parsed: Arc<ParsedDefinition>,
+        json: impl Fn() -> Bytes + Send + Sync + 'static,
+    ) -> Arc<Self> {
         Arc::new(Self { parsed, json: Box::new(json) })
     }
 
@@ -135,7 +146,9 @@ impl CustomVersion {
     /// Its table.
     pub fn printer(&self) -> Arc<Printer> {
         let columns = &self.spec().additional_printer_columns;
-        self.compiled().printer.get_or_insert_with(|| (Printer::new(columns), printer_bytes(columns)))
+        self.compiled()
+            .printer
+            .get_or_insert_with(|| (Printer::new(columns), printer_bytes(columns)))
     }
 
     /// Where the fields of `/scale` are; `None` without that subresource.
@@ -156,10 +169,23 @@ impl CustomVersion {
         let own = Some(self.spec()).filter(|own| own.deprecated)?;
         own.deprecation_warning.clone().or_else(|| {
             let Kind { group, kind, .. } = self.kind();
-            let others =
-                self.resource.parsed.crd.spec.versions.iter().filter(|other| other.served && !other.deprecated);
-            let best = others.chain([own]).map(|other| &other.name).min_by_key(|name| version::priority(name))?;
-            let advice = if *best == own.name { String::new() } else { format!("; use {group}/{best} {kind}") };
+            let others = self
+                .resource
+                .parsed
+                .crd
+                .spec
+                .versions
+                .iter()
+                .filter(|other| other.served && !other.deprecated);
+            let best = others
+                .chain([own])
+                .map(|other| &other.name)
+                .min_by_key(|name| version::priority(name))?;
+            let advice = if *best == own.name {
+                String::new()
+            } else {
+                format!("; use {group}/{best} {kind}")
+            };
             Some(format!("{group}/{} {kind} is deprecated{advice}", own.name))
         })
     }
@@ -196,6 +222,12 @@ impl CustomVersion {
 
 impl std::fmt::Debug for CustomVersion {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}/{} at {}", self.resource.parsed.crd.name(), self.kind().version, self.resource.parsed.revision)
+        write!(
+            f,
+            "{}/{} at {}",
+            self.resource.parsed.crd.name(),
+            self.kind().version,
+            self.resource.parsed.revision
+        )
     }
 }

@@ -15,7 +15,9 @@ pub fn names(path: &str) -> impl Iterator<Item = &str> {
 }
 
 fn read<'v>(object: &'v Value, path: &str) -> Option<&'v Value> {
-    names(path).try_fold(object, |value, name| value.get(name)).filter(|value| !path.is_empty() && !value.is_null())
+    names(path)
+        .try_fold(object, |value, name| value.get(name))
+        .filter(|value| !path.is_empty() && !value.is_null())
 }
 
 /// The replicas that an object asks for.
@@ -27,8 +29,7 @@ pub fn replicas(paths: &ScalePaths, object: &Value) -> Option<i64> {
 pub fn of(paths: &ScalePaths, object: &Value) -> Value {
     let mut scale = api_kinds::scale::of(&json!({"metadata": object["metadata"]}));
     scale["spec"]["replicas"] = replicas(paths, object).unwrap_or(0).into();
-    scale["status"] =
-        json!({"replicas": read(object, &paths.status_replicas_path).and_then(Value::as_i64).unwrap_or(0)});
+    scale["status"] = json!({"replicas": read(object, &paths.status_replicas_path).and_then(Value::as_i64).unwrap_or(0)});
     if let Some(selector) = read(object, &paths.label_selector_path).and_then(Value::as_str) {
         scale["status"]["selector"] = selector.into();
     }
@@ -41,9 +42,12 @@ pub fn of(paths: &ScalePaths, object: &Value) -> Value {
 /// When something else is in the way.
 pub fn set(paths: &ScalePaths, object: &mut Value, replicas: i64) -> Result<(), String> {
     let path = &paths.spec_replicas_path;
-    let place =
-        names(path).try_fold(object, |value, name| (value.is_object() || value.is_null()).then(|| &mut value[name]));
-    *place.ok_or_else(|| format!("value cannot be set because a parent of {path} is not an object"))? = replicas.into();
+    let place = names(path).try_fold(object, |value, name| {
+        (value.is_object() || value.is_null()).then(|| &mut value[name])
+    });
+    *place.ok_or_else(|| {
+        format!("value cannot be set because a parent of {path} is not an object")
+    })? = replicas.into();
     Ok(())
 }
 
@@ -54,13 +58,17 @@ pub fn validate(paths: &ScalePaths, object: &Value) -> Causes {
         let Some(value) = read(object, path) else { continue };
         match value.as_u64().map(i32::try_from) {
             None => findings.invalid(Path::root(path), value, "should be a non-negative integer"),
-            Some(Err(_)) => {
-                findings.invalid(Path::root(path), value, &format!("should be less than or equal to {}", i32::MAX))
-            }
+            Some(Err(_)) => findings.invalid(
+                Path::root(path),
+                value,
+                &format!("should be less than or equal to {}", i32::MAX),
+            ),
             Some(Ok(_)) => {}
         }
     }
-    if let Some(selector) = read(object, &paths.label_selector_path).filter(|selector| !selector.is_string()) {
+    if let Some(selector) =
+        read(object, &paths.label_selector_path).filter(|selector| !selector.is_string())
+    {
         findings.invalid(Path::root(&paths.label_selector_path), selector, "should be a string");
     }
     findings.done()

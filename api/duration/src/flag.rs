@@ -13,13 +13,16 @@ const SECOND: Duration = Duration::from_secs(1);
 pub fn duration(text: &str) -> Result<Duration, String> {
     let ns = parse_with(text, |unit| if unit == "d" { Some(DAY_NS) } else { go_unit(unit) });
     let ns = ns.and_then(|ns| u128::try_from(ns).ok()).filter(|ns| *ns <= Duration::MAX.as_nanos());
-    ns.map(Duration::from_nanos_u128)
-        .ok_or_else(|| "expected a duration with the unit s, m, h or d: 30s, 15m, 6h, 1d".to_owned())
+    ns.map(Duration::from_nanos_u128).ok_or_else(|| {
+        "expected a duration with the unit s, m, h or d: 30s, 15m, 6h, 1d".to_owned()
+    })
 }
 
 /// A duration of at least a second, for work that repeats.
 pub fn period(text: &str) -> Result<Duration, String> {
-    Some(duration(text)?).filter(|length| *length >= SECOND).ok_or_else(|| "at least 1s is expected".to_owned())
+    Some(duration(text)?)
+        .filter(|length| *length >= SECOND)
+        .ok_or_else(|| "at least 1s is expected".to_owned())
 }
 
 /// A [`period`], or a number of hours.
@@ -60,13 +63,27 @@ mod tests {
 
     #[test]
     fn a_period_has_a_unit_and_is_a_second_or_longer() {
-        for (text, expected) in
-            [("30s", 30), ("15m", 900), ("1h30m", 5400), ("1d", 86_400), ("999999d", 86_399_913_600)]
-        {
+        for (text, expected) in [
+            ("30s", 30),
+            ("15m", 900),
+            ("1h30m", 5400),
+            ("1d", 86_400),
+            ("999999d", 86_399_913_600),
+        ] {
             assert_eq!(period(text), Ok(Duration::from_secs(expected)), "{text}");
         }
-        for text in ["0s", "500ms", "-1s", "6", "h", "", "6 h", "6ä", "99999999999999999999d", "9999999999999999999d"]
-        {
+        for text in [
+            "0s",
+            "500ms",
+            "-1s",
+            "6",
+            "h",
+            "",
+            "6 h",
+            "6ä",
+            "99999999999999999999d",
+            "9999999999999999999d",
+        ] {
             assert!(period(text).is_err(), "{text}");
         }
         assert_eq!([duration("0"), duration("0s")], [Ok(Duration::ZERO), Ok(Duration::ZERO)]);
@@ -78,7 +95,10 @@ mod tests {
         assert_eq!([milliseconds::<u64>("2000"), milliseconds("2s")], [Ok(2000), Ok(2000)]);
         assert_eq!(seconds(&u64::MAX.to_string()), Ok(u64::MAX));
         assert_eq!(period_or_hours("24"), duration_or_days("1"));
-        assert_eq!(seconds::<u32>("1500ms"), Err("a whole number of seconds is expected".to_owned()));
+        assert_eq!(
+            seconds::<u32>("1500ms"),
+            Err("a whole number of seconds is expected".to_owned())
+        );
         assert_eq!(seconds::<u8>("5m"), Err("it is too long".to_owned()));
     }
 }

@@ -73,7 +73,8 @@ fn parse_with(text: &str, unit_ns: fn(&str) -> Option<i64>) -> Option<i128> {
             return None;
         }
         let (unit, after) = after.split_at(after.find(is_numeric).unwrap_or(after.len()));
-        let ((whole, fraction), unit) = (number.split_once('.').unwrap_or((number, "")), unit_ns(unit)?);
+        let ((whole, fraction), unit) =
+            (number.split_once('.').unwrap_or((number, "")), unit_ns(unit)?);
         let whole = format!("0{whole}").parse::<u64>().ok()?;
         let fraction = format!("0.{fraction}").parse::<f64>().ok()? * unit as f64;
         total += i128::from(whole) * i128::from(unit) + fraction.round() as i128;
@@ -103,8 +104,16 @@ mod tests {
         ] {
             assert_eq!(parse_ns(text), Some(expected), "{text}");
         }
-        let too_long = ["9223372036854775808ns", "2562047h2562047h", "99999999999999999999h", &"1s".repeat(65)];
-        for text in ["", "-", "5", "s", ".s", "1.2.3s", "1d", "6 h", "6ä", "1h-5m"].into_iter().chain(too_long) {
+        let too_long = [
+            "9223372036854775808ns",
+            "2562047h2562047h",
+            "99999999999999999999h",
+            &"1s".repeat(65),
+        ];
+        for text in ["", "-", "5", "s", ".s", "1.2.3s", "1d", "6 h", "6ä", "1h-5m"]
+            .into_iter()
+            .chain(too_long)
+        {
             assert_eq!(parse_ns(text), None, "{text}");
         }
     }

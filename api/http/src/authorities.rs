@@ -8,8 +8,8 @@ use std::ops::RangeInclusive;
 
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::pki_types::{
-    AlgorithmIdentifier, CertificateDer, InvalidSignature, ServerName, SignatureVerificationAlgorithm, TrustAnchor,
-    UnixTime,
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, ServerName,
+    SignatureVerificationAlgorithm, TrustAnchor, UnixTime,
 };
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error, RootCertStore};
@@ -34,9 +34,12 @@ struct Trusted {
 impl Trusted {
     fn read(der: CertificateDer<'static>) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(&der).ok()?;
-        let validity = parsed.validity().not_before.timestamp()..=parsed.validity().not_after.timestamp();
+        let validity =
+            parsed.validity().not_before.timestamp()..=parsed.validity().not_after.timestamp();
         let may_sign = (parsed.is_ca() || parsed.version() == X509Version::V1)
-            && parsed.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
+            && parsed
+                .key_usage()
+                .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
         let mut store = RootCertStore::empty();
         store.add_parsable_certificates(may_sign.then(|| der.clone()));
         Some(Self { der, validity, anchor: store.roots.pop() })
@@ -67,7 +70,11 @@ impl Authorities {
             Some(trusted) if is_valid(trusted) => {}
             Some(_) => return Err(CertificateError::Expired.into()),
             None => {
-                let roots = self.0.iter().filter(|trusted| is_valid(trusted)).filter_map(|root| root.anchor.clone());
+                let roots = self
+                    .0
+                    .iter()
+                    .filter(|trusted| is_valid(trusted))
+                    .filter_map(|root| root.anchor.clone());
                 verify_chain(leaf, intermediates, &roots.collect(), now, algorithms)?;
             }
         }
@@ -90,8 +97,10 @@ fn verify_chain(
     };
     let Some((copy, signed_at)) = without_ca_flag(leaf) else { return verify(leaf, algorithms) };
     let (shown, signed) = (&copy[signed_at.clone()], &leaf[signed_at]);
-    let adapted: Vec<_> = algorithms.iter().map(|inner| OverOriginal { inner: *inner, shown, signed }).collect();
-    let algorithms: Vec<&dyn SignatureVerificationAlgorithm> = adapted.iter().map(|one| one as _).collect();
+    let adapted: Vec<_> =
+        algorithms.iter().map(|inner| OverOriginal { inner: *inner, shown, signed }).collect();
+    let algorithms: Vec<&dyn SignatureVerificationAlgorithm> =
+        adapted.iter().map(|one| one as _).collect();
     verify(&copy[..].into(), &algorithms)
 }
 
@@ -116,8 +125,17 @@ struct OverOriginal<'a> {
 }
 
 impl SignatureVerificationAlgorithm for OverOriginal<'_> {
-    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        self.inner.verify_signature(key, if message == self.shown { self.signed } else { message }, signature)
+    fn verify_signature(
+        &self,
+        key: &[u8],
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), InvalidSignature> {
+        self.inner.verify_signature(
+            key,
+            if message == self.shown { self.signed } else { message },
+            signature,
+        )
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {

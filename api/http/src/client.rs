@@ -68,7 +68,9 @@ impl HttpClient {
     /// When the file cannot be used.
     pub fn new(ca: Option<&Path>) -> Result<Self> {
         Ok(Self::trusting(match ca {
-            Some(path) => read_authorities(path).map_err(|error| Error::CaFile(path.to_owned(), error))?,
+            Some(path) => {
+                read_authorities(path).map_err(|error| Error::CaFile(path.to_owned(), error))?
+            }
             // Some of a system's authorities may be odd, and it may have none at all: then https fails, and says so.
             None => Authorities::new(rustls_native_certs::load_native_certs().certs),
         }))
@@ -82,9 +84,18 @@ impl HttpClient {
     fn trusting(authorities: Authorities) -> Self {
         let builder = ClientConfig::builder();
         let algorithms = builder.crypto_provider().signature_verification_algorithms;
-        let verifier = Arc::new(Verifier { authorities: Some(authorities.into()), algorithms, master_names: &[] });
+        let verifier = Arc::new(Verifier {
+            authorities: Some(authorities.into()),
+            algorithms,
+            master_names: &[],
+        });
         Self {
-            tls: Arc::new(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth()),
+            tls: Arc::new(
+                builder
+                    .dangerous()
+                    .with_custom_certificate_verifier(verifier)
+                    .with_no_client_auth(),
+            ),
             proxies: ProxyRules::default(),
         }
     }
@@ -96,12 +107,19 @@ impl HttpClient {
     }
 
     /// Sends a request with an absolute URL, and returns the response whatever its status.
-    pub fn send(&self, mut request: Request<Bytes>, limits: StallLimits) -> BoxFuture<'_, Result<Response<Incoming>>> {
+    pub fn send(
+        &self,
+        mut request: Request<Bytes>,
+        limits: StallLimits,
+    ) -> BoxFuture<'_, Result<Response<Incoming>>> {
         Box::pin(async move {
             let url = request.uri().clone();
             let authority = url.authority().ok_or(Error::NoHost)?;
             let is_tls = url.scheme_str() == Some("https");
-            let server = Address::new(authority.host(), url.port_u16().unwrap_or(if is_tls { 443 } else { 80 }));
+            let server = Address::new(
+                authority.host(),
+                url.port_u16().unwrap_or(if is_tls { 443 } else { 80 }),
+            );
             let mut route = Route::direct(server, is_tls.then(|| self.tls.clone()));
             move_host_to_header(authority.as_str(), &mut request)?;
             if let Some(proxy) = self.proxies.proxy_for(&url) {
@@ -127,11 +145,16 @@ fn read_authorities(path: &Path) -> io::Result<Authorities> {
 
 fn move_host_to_header(authority: &str, request: &mut Request<Bytes>) -> http::Result<()> {
     request.headers_mut().insert(header::HOST, authority.parse()?);
-    *request.uri_mut() = request.uri().path_and_query().map_or("/", |path| path.as_str()).parse()?;
+    *request.uri_mut() =
+        request.uri().path_and_query().map_or("/", |path| path.as_str()).parse()?;
     Ok(())
 }
 
-async fn exchange(stream: Box<dyn Stream>, request: Request<Bytes>, limits: StallLimits) -> Result<Response<Incoming>> {
+async fn exchange(
+    stream: Box<dyn Stream>,
+    request: Request<Bytes>,
+    limits: StallLimits,
+) -> Result<Response<Incoming>> {
     let mut sender = http1::open::<ProgressBody>(stream).await?;
     let (parts, rest) = request.into_parts();
     let (sent, mut is_sent) = watch::channel(rest.is_empty());
@@ -158,7 +181,10 @@ impl Body for ProgressBody {
     type Data = Bytes;
     type Error = Infallible;
 
-    fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         if self.rest.is_empty() {
             return Poll::Ready(None);
         }
@@ -226,11 +252,15 @@ mod tests {
                     head.push(socket.read_u8().await.unwrap().into());
                 }
                 socket.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
-                assert!(head.starts_with(line) && head.contains("Proxy-Authorization: Basic YTpiQGM="), "{head}");
+                assert!(
+                    head.starts_with(line) && head.contains("Proxy-Authorization: Basic YTpiQGM="),
+                    "{head}"
+                );
                 assert_eq!(socket.read_u8().await.ok(), next_byte);
             };
             let request = Request::get(url).body(Bytes::new()).unwrap();
-            let (response, ()) = tokio::join!(client.send(request, StallLimits::default()), serving);
+            let (response, ()) =
+                tokio::join!(client.send(request, StallLimits::default()), serving);
             assert_eq!(response.is_ok(), next_byte.is_none(), "{response:?}");
         }
     }
@@ -242,15 +272,24 @@ mod tests {
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         let chain = vec![params.self_signed(&key).unwrap().der().clone()];
         let server = rustls::ServerConfig::builder().with_no_client_auth();
-        let server = server.with_single_cert(chain.clone(), key.serialize_der().try_into().unwrap()).unwrap();
+        let server = server
+            .with_single_cert(chain.clone(), key.serialize_der().try_into().unwrap())
+            .unwrap();
         let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(server));
 
-        for (trusted, name, is_accepted) in
-            [(chain.clone(), "store.test", true), (chain, "other.test", false), (Vec::new(), "store.test", false)]
-        {
-            let connector = tokio_rustls::TlsConnector::from(HttpClient::trusting(Authorities::new(trusted)).tls);
+        for (trusted, name, is_accepted) in [
+            (chain.clone(), "store.test", true),
+            (chain, "other.test", false),
+            (Vec::new(), "store.test", false),
+        ] {
+            let connector = tokio_rustls::TlsConnector::from(
+                HttpClient::trusting(Authorities::new(trusted)).tls,
+            );
             let (near, far) = tokio::io::duplex(PIECE_BYTES);
-            let (client, _) = tokio::join!(connector.connect(name.try_into().unwrap(), near), acceptor.accept(far));
+            let (client, _) = tokio::join!(
+                connector.connect(name.try_into().unwrap(), near),
+                acceptor.accept(far)
+            );
             assert_eq!(client.is_ok(), is_accepted, "{name}");
         }
     }

@@ -18,13 +18,19 @@ where
     B::Data: Send,
     B::Error: std::error::Error + Send + Sync + 'static,
 {
-    let (connection, driver) = Builder::new().title_case_headers(true).handshake(TokioIo::new(stream)).await?;
+    let (connection, driver) =
+        Builder::new().title_case_headers(true).handshake(TokioIo::new(stream)).await?;
     // Its errors reach the reader of the response.
     tokio::spawn(driver.with_upgrades());
     Ok(connection)
 }
 
 /// Sends a single request without a body.
-pub fn send(stream: Box<dyn Stream>, request: Request<()>) -> BoxFuture<'static, hyper::Result<Response<Incoming>>> {
-    Box::pin(async move { open::<String>(stream).await?.send_request(request.map(|()| String::new())).await })
+pub fn send(
+    stream: Box<dyn Stream>,
+    request: Request<()>,
+) -> BoxFuture<'static, hyper::Result<Response<Incoming>>> {
+    Box::pin(async move {
+        open::<String>(stream).await?.send_request(request.map(|()| String::new())).await
+    })
 }

@@ -101,7 +101,12 @@ impl Proxy {
     }
 
     /// Turns a connection to the proxy into one to the peer, unless the proxy forwards each request.
-    pub(crate) async fn handshake(&self, stream: &mut dyn Stream, peer: &Address, is_tls: bool) -> Result<()> {
+    pub(crate) async fn handshake(
+        &self,
+        stream: &mut dyn Stream,
+        peer: &Address,
+        is_tls: bool,
+    ) -> Result<()> {
         match self.scheme {
             Scheme::Socks5 => socks(stream, self, peer).await,
             _ if is_tls || self.always_tunnels => connect(stream, self, peer).await,
@@ -111,7 +116,10 @@ impl Proxy {
 }
 
 fn basic_login(proxy: &Proxy) -> Option<String> {
-    proxy.login.as_ref().map(|(user, password)| format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
+    proxy
+        .login
+        .as_ref()
+        .map(|(user, password)| format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
 }
 
 async fn send(stream: &mut dyn Stream, message: &[u8]) -> std::io::Result<()> {
@@ -120,8 +128,11 @@ async fn send(stream: &mut dyn Stream, message: &[u8]) -> std::io::Result<()> {
 }
 
 async fn connect(stream: &mut dyn Stream, proxy: &Proxy, peer: &Address) -> Result<()> {
-    let login = basic_login(proxy).map(|login| format!("Proxy-Authorization: {login}\r\n")).unwrap_or_default();
-    send(stream, format!("CONNECT {peer} HTTP/1.1\r\nHost: {peer}\r\n{login}\r\n").as_bytes()).await?;
+    let login = basic_login(proxy)
+        .map(|login| format!("Proxy-Authorization: {login}\r\n"))
+        .unwrap_or_default();
+    send(stream, format!("CONNECT {peer} HTTP/1.1\r\nHost: {peer}\r\n{login}\r\n").as_bytes())
+        .await?;
     // Byte by byte: what follows the head is the peer's.
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") && !head.ends_with(b"\n\n") {
@@ -139,7 +150,8 @@ async fn connect(stream: &mut dyn Stream, proxy: &Proxy, peer: &Address) -> Resu
 }
 
 async fn socks(stream: &mut dyn Stream, proxy: &Proxy, peer: &Address) -> Result<()> {
-    let methods: &[u8] = if proxy.login.is_some() { &[SOCKS, 2, NO_LOGIN, PASSWORD] } else { &[SOCKS, 1, NO_LOGIN] };
+    let methods: &[u8] =
+        if proxy.login.is_some() { &[SOCKS, 2, NO_LOGIN, PASSWORD] } else { &[SOCKS, 1, NO_LOGIN] };
     send(stream, methods).await?;
     match (stream.read_u16().await?.to_be_bytes(), &proxy.login) {
         ([SOCKS, NO_LOGIN], _) => {}
@@ -156,7 +168,8 @@ async fn socks(stream: &mut dyn Stream, proxy: &Proxy, peer: &Address) -> Result
         Ok(IpAddr::V6(address)) => (IPV6, address.octets().to_vec()),
         Err(_) => (NAME, with_length(&peer.host)?),
     };
-    send(stream, &[&[SOCKS, CONNECT, 0, kind][..], &host, &peer.port.to_be_bytes()].concat()).await?;
+    send(stream, &[&[SOCKS, CONNECT, 0, kind][..], &host, &peer.port.to_be_bytes()].concat())
+        .await?;
     let [_, code, _, kind] = stream.read_u32().await?.to_be_bytes();
     if code != 0 {
         return Err(ProxyError::Reply(code));
@@ -209,7 +222,10 @@ mod tests {
         assert_eq!(refused.to_string(), "the proxy answered \"HTTP/1.1 407 No\"");
 
         let sent = b"\x05\x02\x00\x02\x01\x01u\x01p\x05\x01\x00\x03\x06a.test\x01\xbb";
-        let found = exchange("socks5", b"\x05\x02\x01\x00\x05\x00\x00\x01\x00\x00\x00\x00\x00\x00peer").await.unwrap();
+        let found =
+            exchange("socks5", b"\x05\x02\x01\x00\x05\x00\x00\x01\x00\x00\x00\x00\x00\x00peer")
+                .await
+                .unwrap();
         assert_eq!(found, (sent.to_vec(), b"peer".to_vec()));
         let refused = exchange("socks5h", b"\x05\x02\x01\x01").await.unwrap_err();
         assert_eq!(refused.to_string(), "the proxy refused the login");

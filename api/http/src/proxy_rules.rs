@@ -32,8 +32,13 @@ impl ProxyRules {
             if url.scheme_str() == Some("https") { (&self.https, 443) } else { (&self.http, 80) };
         let host = url.host()?.trim_matches(['[', ']']).to_lowercase();
         let port = url.port_u16().unwrap_or(default_port);
-        let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-        let is_exempt = self.no_proxy.to_lowercase().split(',').any(|pattern| matches(pattern.trim(), &host, port));
+        let is_local = host == "localhost"
+            || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+        let is_exempt = self
+            .no_proxy
+            .to_lowercase()
+            .split(',')
+            .any(|pattern| matches(pattern.trim(), &host, port));
         if proxy.is_empty() || is_local || is_exempt {
             return None;
         }
@@ -53,7 +58,8 @@ fn matches(pattern: &str, host: &str, port: u16) -> bool {
         return only_port.parse() == Ok(port) && matches(name, host, port);
     }
     let domain = pattern.trim_start_matches(['*', '.']);
-    let is_subdomain = !domain.is_empty() && address.is_none() && host.ends_with(&format!(".{domain}"));
+    let is_subdomain =
+        !domain.is_empty() && address.is_none() && host.ends_with(&format!(".{domain}"));
     pattern == "*" || pattern == host || is_subdomain
 }
 
@@ -81,9 +87,16 @@ mod tests {
             ("fd00::1", "http://[fd00:0::1]", None),
             ("[fd00::1]:80", "http://[fd00::1]", None),
         ] {
-            let rules =
-                ProxyRules { http: "https://plain".into(), https: "secure:3128".into(), no_proxy: no_proxy.into() };
-            assert_eq!(rules.proxy_for(&url.parse().unwrap()).as_deref(), expected, "{url} with {no_proxy:?}");
+            let rules = ProxyRules {
+                http: "https://plain".into(),
+                https: "secure:3128".into(),
+                no_proxy: no_proxy.into(),
+            };
+            assert_eq!(
+                rules.proxy_for(&url.parse().unwrap()).as_deref(),
+                expected,
+                "{url} with {no_proxy:?}"
+            );
         }
     }
 }

@@ -82,15 +82,22 @@ impl Route {
         limit: Duration,
     ) -> BoxFuture<'a, Result<Box<dyn Stream>, Error>> {
         let connecting = async move {
-            let dialed = dial.await.map_err(|error| Error::Dial(self.first_hop().to_string(), error));
+            let dialed =
+                dial.await.map_err(|error| Error::Dial(self.first_hop().to_string(), error));
             let stream = match &self.proxy {
                 Some((proxy, config)) => {
-                    let unreachable = |error: Error| Error::Proxy(ProxyError::Unreachable(Box::new(error)));
+                    let unreachable =
+                        |error: Error| Error::Proxy(ProxyError::Unreachable(Box::new(error)));
                     let mut stream = dialed.map_err(unreachable)?;
                     if proxy.uses_tls() {
-                        stream = secure(stream, config, &proxy.address.host).await.map_err(unreachable)?;
+                        stream = secure(stream, config, &proxy.address.host)
+                            .await
+                            .map_err(unreachable)?;
                     }
-                    proxy.handshake(&mut *stream, &self.server, self.tls.is_some()).await.map_err(Error::Proxy)?;
+                    proxy
+                        .handshake(&mut *stream, &self.server, self.tls.is_some())
+                        .await
+                        .map_err(Error::Proxy)?;
                     stream
                 }
                 None => dialed?,
@@ -101,7 +108,9 @@ impl Route {
             }
         };
         let first = Box::pin(async move {
-            timeout(limit, connecting).await.map_err(|_| Error::DialTimeout(self.server.to_string()))?
+            timeout(limit, connecting)
+                .await
+                .map_err(|_| Error::DialTimeout(self.server.to_string()))?
         });
         match &self.fallback {
             Some(fallback) => Box::pin(race(first, fallback.connect(FALLBACK_LIMIT))),
@@ -118,7 +127,10 @@ impl Route {
 type Connecting<'a> = BoxFuture<'a, Result<Box<dyn Stream>, Error>>;
 
 /// The first connection whose handshakes succeed. The direct one has a head start.
-async fn race<'a>(mut direct: Connecting<'a>, mut proxied: Connecting<'a>) -> Result<Box<dyn Stream>, Error> {
+async fn race<'a>(
+    mut direct: Connecting<'a>,
+    mut proxied: Connecting<'a>,
+) -> Result<Box<dyn Stream>, Error> {
     let delayed = async {
         sleep(ATTEMPT_DELAY).await;
         proxied.as_mut().await
@@ -143,9 +155,15 @@ fn both_failed(direct: Error, proxied: Error) -> Error {
     }
 }
 
-async fn secure(stream: Box<dyn Stream>, config: &Arc<ClientConfig>, name: &str) -> Result<Box<dyn Stream>, Error> {
-    let name = ServerName::try_from(name.to_owned()).map_err(|error| Error::Tls(io::Error::other(error)))?;
-    let stream = TlsConnector::from(config.clone()).connect(name, stream).await.map_err(Error::Tls)?;
+async fn secure(
+    stream: Box<dyn Stream>,
+    config: &Arc<ClientConfig>,
+    name: &str,
+) -> Result<Box<dyn Stream>, Error> {
+    let name = ServerName::try_from(name.to_owned())
+        .map_err(|error| Error::Tls(io::Error::other(error)))?;
+    let stream =
+        TlsConnector::from(config.clone()).connect(name, stream).await.map_err(Error::Tls)?;
     Ok(Box::new(stream))
 }
 

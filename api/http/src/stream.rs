@@ -99,8 +99,13 @@ mod tests {
         // Linux drops the packets for a listener whose queue is full, and gives up on them after two minutes.
         let _queued = TcpStream::connect(addresses[0]).await.unwrap();
 
-        let socket = tokio::time::timeout(Duration::from_secs(60), connect_any(addresses.into())).await.unwrap();
+        let socket = tokio::time::timeout(Duration::from_secs(60), connect_any(addresses.into()))
+            .await
+            .unwrap();
         assert_eq!(socket.unwrap().peer_addr().unwrap(), addresses[2]);
-        assert_eq!(connect_any(vec![addresses[1]]).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+        assert_eq!(
+            connect_any(vec![addresses[1]]).await.unwrap_err().kind(),
+            io::ErrorKind::ConnectionRefused
+        );
     }
 }

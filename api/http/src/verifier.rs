@@ -5,7 +5,8 @@ use std::sync::Arc;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
 use rustls::crypto::{
-    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key,
+    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+    verify_tls13_signature_with_raw_key,
 };
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -35,7 +36,9 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let has_name = |name: &str| {
-            let (Ok(leaf), Ok(name)) = (ParsedCertificate::try_from(leaf), name.try_into()) else { return false };
+            let (Ok(leaf), Ok(name)) = (ParsedCertificate::try_from(leaf), name.try_into()) else {
+                return false;
+            };
             verify_server_name(&leaf, &name).is_ok()
         };
         if self.master_names.iter().copied().any(has_name) {
@@ -56,10 +59,15 @@ impl ServerCertVerifier for Verifier {
         let Some(old) = of_version_1(certificate) else {
             return verify_tls12_signature(message, certificate, signature, &self.algorithms);
         };
-        let (key, schemes) = (&old.public_key().subject_public_key.data, self.algorithms.mapping.iter());
-        let mut algorithms = schemes.filter(|(scheme, _)| *scheme == signature.scheme).flat_map(|(_, all)| *all);
-        let is_signed = algorithms.any(|one| one.verify_signature(key, message, signature.signature()).is_ok());
-        is_signed.then(HandshakeSignatureValid::assertion).ok_or_else(|| CertificateError::BadSignature.into())
+        let (key, schemes) =
+            (&old.public_key().subject_public_key.data, self.algorithms.mapping.iter());
+        let mut algorithms =
+            schemes.filter(|(scheme, _)| *scheme == signature.scheme).flat_map(|(_, all)| *all);
+        let is_signed =
+            algorithms.any(|one| one.verify_signature(key, message, signature.signature()).is_ok());
+        is_signed
+            .then(HandshakeSignatureValid::assertion)
+            .ok_or_else(|| CertificateError::BadSignature.into())
     }
 
     fn verify_tls13_signature(
@@ -71,7 +79,12 @@ impl ServerCertVerifier for Verifier {
         let Some(old) = of_version_1(certificate) else {
             return verify_tls13_signature(message, certificate, signature, &self.algorithms);
         };
-        verify_tls13_signature_with_raw_key(message, &old.public_key().raw.into(), signature, &self.algorithms)
+        verify_tls13_signature_with_raw_key(
+            message,
+            &old.public_key().raw.into(),
+            signature,
+            &self.algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

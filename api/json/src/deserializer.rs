@@ -1,6 +1,8 @@
 //! Typed structs from values, without text in between: `Spec::deserialize(&object["spec"])`.
 
-use serde::de::value::{BorrowedStrDeserializer, MapAccessDeserializer, MapDeserializer, SeqDeserializer};
+use serde::de::value::{
+    BorrowedStrDeserializer, MapAccessDeserializer, MapDeserializer, SeqDeserializer,
+};
 use serde::de::{DeserializeOwned, IntoDeserializer, Visitor};
 use serde::{Deserializer, forward_to_deserialize_any};
 use serde_json::{Error, Result};
@@ -50,10 +52,17 @@ impl<'de> Deserializer<'de> for &'de Value {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value> {
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &str,
+        _: &[&str],
+        visitor: V,
+    ) -> Result<V::Value> {
         match self {
             Value::String(variant) => visitor.visit_enum(BorrowedStrDeserializer::new(variant)),
-            Value::Object(map) => visitor.visit_enum(MapAccessDeserializer::new(MapDeserializer::new(fields(map)))),
+            Value::Object(map) => {
+                visitor.visit_enum(MapAccessDeserializer::new(MapDeserializer::new(fields(map))))
+            }
             other => other.deserialize_any(visitor),
         }
     }

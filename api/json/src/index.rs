@@ -51,7 +51,9 @@ impl Index for str {
         if value.is_null() {
             *value = Value::Object(Map::new());
         }
-        let Value::Object(map) = value else { panic!("the field {self:?} is set in a value that is no object") };
+        let Value::Object(map) = value else {
+            panic!("the field {self:?} is set in a value that is no object")
+        };
         map.entry(self).or_insert(Value::Null)
     }
 }
@@ -113,7 +115,11 @@ impl Value {
 
 fn tokens(pointer: &str) -> Option<impl Iterator<Item = Cow<'_, str>>> {
     fn unescape(token: &str) -> Cow<'_, str> {
-        if token.contains('~') { token.replace("~1", "/").replace("~0", "~").into() } else { token.into() }
+        if token.contains('~') {
+            token.replace("~1", "/").replace("~0", "~").into()
+        } else {
+            token.into()
+        }
     }
     let mut tokens = pointer.split('/');
     (tokens.next() == Some("")).then(|| tokens.map(unescape))

@@ -29,8 +29,8 @@ pub use index::Index;
 pub use map::Map;
 pub use serde_json::value::RawValue;
 pub use serde_json::{
-    Deserializer, Error, Number, Result, from_reader, from_str, to_string, to_string_pretty, to_vec, to_vec_pretty,
-    to_writer,
+    Deserializer, Error, Number, Result, from_reader, from_str, to_string, to_string_pretty,
+    to_vec, to_vec_pretty, to_writer,
 };
 pub use serialize::write_string;
 pub use settings::from_settings;

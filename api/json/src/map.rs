@@ -62,8 +62,12 @@ impl Map {
     pub fn get(&self, name: &str) -> Option<&Value> {
         match &self.fields {
             _ if !self.may_have(name) => None,
-            Fields::Listed(fields) => fields.iter().find(|(known, _)| same(known, name)).map(|(_, value)| value),
-            Fields::Hashed(fields) => hashed_position(fields, name).map(|position| &fields[position]),
+            Fields::Listed(fields) => {
+                fields.iter().find(|(known, _)| same(known, name)).map(|(_, value)| value)
+            }
+            Fields::Hashed(fields) => {
+                hashed_position(fields, name).map(|position| &fields[position])
+            }
         }
     }
 
@@ -96,7 +100,9 @@ impl Map {
         let position = self.position(name)?;
         match &mut self.fields {
             Fields::Listed(fields) => Some(fields.remove(position).1),
-            Fields::Hashed(fields) => Arc::make_mut(fields).shift_remove_index(position).map(|(_, value)| value),
+            Fields::Hashed(fields) => {
+                Arc::make_mut(fields).shift_remove_index(position).map(|(_, value)| value)
+            }
         }
     }
 
@@ -185,7 +191,9 @@ impl Map {
         match &mut self.fields {
             Fields::Listed(fields) if fields.len() < LISTED_MAX => fields.push((name, value)),
             Fields::Listed(fields) => {
-                self.fields = Fields::Hashed(Arc::new(mem::take(fields).into_iter().chain([(name, value)]).collect()));
+                self.fields = Fields::Hashed(Arc::new(
+                    mem::take(fields).into_iter().chain([(name, value)]).collect(),
+                ));
             }
             Fields::Hashed(fields) => drop(Arc::make_mut(fields).insert(name, value)),
         }
@@ -207,15 +215,17 @@ fn mark_of_length(name: &str) -> u64 {
 /// One of the upper 32 bits.
 #[inline]
 fn mark_of_ends(name: &str) -> u64 {
-    let [first, last] =
-        [name.as_bytes().first(), name.as_bytes().last()].map(|byte| byte.map_or(0, |byte| usize::from(*byte)));
+    let [first, last] = [name.as_bytes().first(), name.as_bytes().last()]
+        .map(|byte| byte.map_or(0, |byte| usize::from(*byte)));
     1 << (32 + (first * 5 + last + name.len() * 11) % 32)
 }
 
 /// Most names differ in length or in their first letter, which spares the call that compares them.
 #[inline]
 fn same(known: &Text, name: &str) -> bool {
-    known.len() == name.len() && known.as_bytes().first() == name.as_bytes().first() && known.as_str() == name
+    known.len() == name.len()
+        && known.as_bytes().first() == name.as_bytes().first()
+        && known.as_str() == name
 }
 
 #[cold]
@@ -232,7 +242,8 @@ impl Default for Map {
 impl PartialEq for Map {
     fn eq(&self, other: &Self) -> bool {
         self.is_clone_of(other)
-            || (self.len() == other.len() && self.iter().all(|(name, value)| other.get(name) == Some(value)))
+            || (self.len() == other.len()
+                && self.iter().all(|(name, value)| other.get(name) == Some(value)))
     }
 }
 

@@ -45,7 +45,10 @@ impl Value {
 /// Appends a string in quotes, escaped as JSON asks.
 pub fn write_string(text: &str, out: &mut Vec<u8>) {
     // Without an early exit the loop is vectorised.
-    if text.bytes().fold(false, |found, byte| found | (byte < b' ') | (byte == b'"') | (byte == b'\\')) {
+    if text
+        .bytes()
+        .fold(false, |found, byte| found | (byte < b' ') | (byte == b'"') | (byte == b'\\'))
+    {
         return write_with_serde(text, out);
     }
     out.reserve(text.len() + 2);
@@ -80,7 +83,11 @@ impl Serialize for Map {
 /// Compact JSON; indented with `{:#}`.
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = if f.alternate() { serde_json::to_string_pretty(self) } else { serde_json::to_string(self) };
+        let text = if f.alternate() {
+            serde_json::to_string_pretty(self)
+        } else {
+            serde_json::to_string(self)
+        };
         f.write_str(&text.map_err(|_| fmt::Error)?)
     }
 }

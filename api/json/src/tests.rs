@@ -68,7 +68,10 @@ fn a_change_copies_only_the_maps_on_its_way() {
     let old = json!({"metadata": {"name": "a"}, "spec": {"replicas": 1}});
     let mut new = old.clone();
     new["spec"]["replicas"] = 2.into();
-    assert_eq!((old["spec"]["replicas"].as_i64(), new["spec"]["replicas"].as_i64()), (Some(1), Some(2)));
+    assert_eq!(
+        (old["spec"]["replicas"].as_i64(), new["spec"]["replicas"].as_i64()),
+        (Some(1), Some(2))
+    );
     assert!(old["metadata"].as_object().unwrap().is_clone_of(new["metadata"].as_object().unwrap()));
 }
 

@@ -16,16 +16,26 @@ use crate::{Causes, selector};
 pub fn validate(review: &Value, is_own: bool, namespace: Option<&str>) -> Causes {
     findings_of::<Review>(review, |review, findings| {
         let spec = review.field(Review::SPEC);
-        let (resource, path) = (spec.field(Spec::RESOURCE_ATTRIBUTES), spec.field(Spec::NON_RESOURCE_ATTRIBUTES));
+        let (resource, path) =
+            (spec.field(Spec::RESOURCE_ATTRIBUTES), spec.field(Spec::NON_RESOURCE_ATTRIBUTES));
         if resource.is_set() == path.is_set() {
-            let message = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
+            let message =
+                "exactly one of nonResourceAttributes or resourceAttributes must be specified";
             findings.invalid(spec.at, path.value, message);
         }
         if !is_own && spec.user().is_empty() && spec.groups().is_empty() {
-            findings.invalid(spec.at.child(Spec::USER), "", "at least one of user or group must be specified");
+            findings.invalid(
+                spec.at.child(Spec::USER),
+                "",
+                "at least one of user or group must be specified",
+            );
         }
         // A selector of fields has the fields of a selector of labels.
-        validate_selector(resource.field(ResourceAttributes::FIELD_SELECTOR).cast(), false, findings);
+        validate_selector(
+            resource.field(ResourceAttributes::FIELD_SELECTOR).cast(),
+            false,
+            findings,
+        );
         validate_selector(resource.field(ResourceAttributes::LABEL_SELECTOR), true, findings);
         validate_metadata(review.field(Review::METADATA), namespace.is_some(), findings);
         let Some(namespace) = namespace else { return };
@@ -51,25 +61,40 @@ fn validate_metadata(metadata: Cursor<'_, ObjectMeta>, is_local: bool, findings:
         ObjectMeta::MANAGED_FIELDS.name(),
     ];
     let is_zero = |field: Cursor<'_, Value>| {
-        field.is_blank() || field.value.as_i64() == Some(0) || field.value.as_object().is_some_and(|map| map.is_empty())
+        field.is_blank()
+            || field.value.as_i64() == Some(0)
+            || field.value.as_object().is_some_and(|map| map.is_empty())
     };
-    if metadata.cast::<MapOf<Value>>().entries().any(|(name, field)| !ignored.contains(&name) && !is_zero(field)) {
-        metadata.invalid(if is_local { "must be empty except for namespace" } else { "must be empty" }, findings);
+    if metadata
+        .cast::<MapOf<Value>>()
+        .entries()
+        .any(|(name, field)| !ignored.contains(&name) && !is_zero(field))
+    {
+        metadata.invalid(
+            if is_local { "must be empty except for namespace" } else { "must be empty" },
+            findings,
+        );
     }
 }
 
 /// An unknown operator is valid: it may be of a later version, and is left out of the question.
 fn validate_selector(selector: Cursor<'_, Selector>, is_of_labels: bool, findings: &mut Findings) {
-    let (raw, requirements) = (selector.field(Selector::RAW_SELECTOR), selector.field(Selector::REQUIREMENTS));
+    let (raw, requirements) =
+        (selector.field(Selector::RAW_SELECTOR), selector.field(Selector::REQUIREMENTS));
     if !raw.is_blank() && !requirements.is_blank() {
         raw.invalid("may not specified at the same time as requirements", findings);
     }
     if selector.is_set() && raw.is_blank() {
-        requirements
-            .require(&format!("when {} is specified, requirements or rawSelector is required", selector.at), findings);
+        requirements.require(
+            &format!("when {} is specified, requirements or rawSelector is required", selector.at),
+            findings,
+        );
     }
     for requirement in requirements.items() {
-        if matches!(requirement.field(Requirement::OPERATOR).text(), "In" | "NotIn" | "Exists" | "DoesNotExist") {
+        if matches!(
+            requirement.field(Requirement::OPERATOR).text(),
+            "In" | "NotIn" | "Exists" | "DoesNotExist"
+        ) {
             selector::validate_operator(requirement, findings);
         }
         if is_of_labels {

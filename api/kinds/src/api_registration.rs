@@ -33,7 +33,9 @@ pub static API_SERVICE: Kind = Kind {
         validate_status: |new, _| {
             findings_at(new, APIService::STATUS, |status, findings| {
                 for condition in status.field(APIServiceStatus::CONDITIONS).items() {
-                    condition.field(APIServiceCondition::STATUS).supported(&["True", "False", "Unknown"], findings);
+                    condition
+                        .field(APIServiceCondition::STATUS)
+                        .supported(&["True", "False", "Unknown"], findings);
                 }
             })
         },
@@ -50,8 +52,10 @@ fn prepare_create(object: &mut Value) {
     let api = APIService::of_mut(object);
     let mut status = APIServiceStatus::default();
     if !api.spec().has(Spec::SERVICE) {
-        let mut available = typed!(APIServiceCondition { type: "Available", status: ConditionStatus::True });
-        available.stamp_transition(None, api.metadata().creation_timestamp().us().unwrap_or_default());
+        let mut available =
+            typed!(APIServiceCondition { type: "Available", status: ConditionStatus::True });
+        available
+            .stamp_transition(None, api.metadata().creation_timestamp().us().unwrap_or_default());
         fill!(available, reason: "Local", message: "Local APIServices are always available");
         status.set_conditions([available]);
     }
@@ -69,11 +73,16 @@ fn validate(object: &Value) -> Causes {
         }
         group.optional_name(names::dns1123_subdomain, findings);
         version.name(names::dns1035_label, findings);
-        for (priority, max) in
-            [(spec.field(Spec::GROUP_PRIORITY_MINIMUM), 20_000), (spec.field(Spec::VERSION_PRIORITY), 1000)]
-        {
+        for (priority, max) in [
+            (spec.field(Spec::GROUP_PRIORITY_MINIMUM), 20_000),
+            (spec.field(Spec::VERSION_PRIORITY), 1000),
+        ] {
             if !(1..=max).contains(&priority.integer()) {
-                findings.invalid(priority.at, priority.integer(), &format!("must be positive and less than {max}"));
+                findings.invalid(
+                    priority.at,
+                    priority.integer(),
+                    &format!("must be positive and less than {max}"),
+                );
             }
         }
         validate_backend(spec, findings);
@@ -81,9 +90,13 @@ fn validate(object: &Value) -> Causes {
 }
 
 fn validate_backend(spec: Cursor<'_, Spec>, findings: &mut Findings) {
-    let (bundle, insecure) = (spec.field(Spec::CA_BUNDLE), spec.field(Spec::INSECURE_SKIP_TLS_VERIFY));
+    let (bundle, insecure) =
+        (spec.field(Spec::CA_BUNDLE), spec.field(Spec::INSECURE_SKIP_TLS_VERIFY));
     if let Some(service) = spec.find(Spec::SERVICE) {
-        service_reference(service.cast::<api_types::admissionregistration::ServiceReference>(), findings);
+        service_reference(
+            service.cast::<api_types::admissionregistration::ServiceReference>(),
+            findings,
+        );
         if insecure.is_true() && !bundle.is_blank() {
             insecure.invalid("may not be true if caBundle is present", findings);
         }
@@ -105,7 +118,9 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
         Some(service) => format!("{}/{}", service.namespace(), service.name()),
     };
     let condition = api.status().conditions().condition("Available");
-    let available = match condition.map(|c| (c.text(APIServiceCondition::STATUS).unwrap_or_default(), c.reason())) {
+    let available = match condition
+        .map(|c| (c.text(APIServiceCondition::STATUS).unwrap_or_default(), c.reason()))
+    {
         None => "Unknown".to_owned(),
         Some((status @ "True", _) | (status, "")) => status.to_owned(),
         Some((status, reason)) => format!("{status} ({reason})"),

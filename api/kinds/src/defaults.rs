@@ -44,7 +44,11 @@ pub(crate) fn canonicalize_list(resources: Option<&mut MapOf<Amount>>) {
 }
 
 /// Gives a list of resources the amounts of another that it does not have itself.
-pub(crate) fn default_amounts<V: View>(owner: &mut V, to: Field<V, MapOf<Amount>>, from: Field<V, MapOf<Amount>>) {
+pub(crate) fn default_amounts<V: View>(
+    owner: &mut V,
+    to: Field<V, MapOf<Amount>>,
+    from: Field<V, MapOf<Amount>>,
+) {
     let known = owner.get(from).clone();
     if known.is_empty() {
         return;

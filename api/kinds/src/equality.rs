@@ -49,8 +49,17 @@ const POINTERS: &str = "
 
 /// Structs that their owners hold in place: an empty one says nothing. Others (`emptyDir: {}`, a selector that selects
 /// everything) do.
-const IN_PLACE: &[&str] =
-    &["lastState", "metadata", "resources", "spec", "state", "status", "strategy", "template", "updateStrategy"];
+const IN_PLACE: &[&str] = &[
+    "lastState",
+    "metadata",
+    "resources",
+    "spec",
+    "state",
+    "status",
+    "strategy",
+    "template",
+    "updateStrategy",
+];
 
 /// Maps with free keys: an empty one says nothing, an entry with an empty value does.
 const MAPS: &[&str] = &[
@@ -78,9 +87,14 @@ pub fn same(a: &Value, b: &Value) -> bool {
 /// As [`same`], for two values of the field with this name, which may decide what an empty value in them says.
 pub fn same_in(field: &str, a: &Value, b: &Value) -> bool {
     match (a, b) {
-        (Value::Object(one), Value::Object(other)) if MAPS.contains(&field) && is_flat(a) && is_flat(b) => {
-            let has_amounts = matches!(field, "limits" | "overhead" | "requests") && one.len() == other.len();
-            a == b || (has_amounts && one.iter().all(|(name, amount)| same_amounts(amount, &b[name.as_str()])))
+        (Value::Object(one), Value::Object(other))
+            if MAPS.contains(&field) && is_flat(a) && is_flat(b) =>
+        {
+            let has_amounts =
+                matches!(field, "limits" | "overhead" | "requests") && one.len() == other.len();
+            a == b
+                || (has_amounts
+                    && one.iter().all(|(name, amount)| same_amounts(amount, &b[name.as_str()])))
         }
         _ => same_values(field, a, b),
     }
@@ -134,7 +148,9 @@ fn same_values(field: &str, a: &Value, b: &Value) -> bool {
         }
         (Value::Null, Value::Array(list)) | (Value::Array(list), Value::Null) => list.is_empty(),
         (Value::Null, Value::String(text)) | (Value::String(text), Value::Null) => text.is_empty(),
-        (Value::String(_), Value::String(_)) => a == b || (holds_amounts(field) && same_amounts(a, b)),
+        (Value::String(_), Value::String(_)) => {
+            a == b || (holds_amounts(field) && same_amounts(a, b))
+        }
         _ => a == b,
     }
 }
@@ -159,7 +175,8 @@ fn says_nothing(owner: &str, name: &str, value: &Value) -> bool {
         // An empty `LabelSelector` selects everything. The maps of that name are never stored empty.
         Value::Object(map) if MAPS.contains(&name) => return map.is_empty() && name != "selector",
         Value::Object(map) => {
-            IN_PLACE.contains(&name) && map.iter().all(|(inner, value)| says_nothing(name, inner, value))
+            IN_PLACE.contains(&name)
+                && map.iter().all(|(inner, value)| says_nothing(name, inner, value))
         }
         Value::Bool(set) => !set,
         Value::Number(number) => number.as_i64() == Some(0),
@@ -170,7 +187,10 @@ fn says_nothing(owner: &str, name: &str, value: &Value) -> bool {
 
 fn is_pointer(owner: &str, name: &str) -> bool {
     static TABLE: LazyLock<BTreeSet<(&str, &str)>> = LazyLock::new(|| {
-        POINTERS.split_whitespace().map(|entry| entry.split_once('.').unwrap_or(("", entry))).collect()
+        POINTERS
+            .split_whitespace()
+            .map(|entry| entry.split_once('.').unwrap_or(("", entry)))
+            .collect()
     });
     TABLE.contains(&("", name)) || TABLE.contains(&(owner, name))
 }
@@ -199,7 +219,11 @@ mod tests {
         check(json!({"spec": {"resources": {}}}), json!({"spec": {}}), false);
         check(json!({"local": {"fsType": ""}}), json!({"local": {}}), false);
         check(json!({"nfs": {"readOnly": false}}), json!({"nfs": {}}), true);
-        check(json!({"volumes": [{"csi": {"readOnly": false}}]}), json!({"volumes": [{"csi": {}}]}), false);
+        check(
+            json!({"volumes": [{"csi": {"readOnly": false}}]}),
+            json!({"volumes": [{"csi": {}}]}),
+            false,
+        );
         check(json!({"spec": {"csi": {"readOnly": false}}}), json!({"spec": {"csi": {}}}), true);
         check(Value::Null, json!([]), true);
         check(json!({"labels": {"a": ""}}), json!({"labels": {}}), false);
@@ -219,7 +243,8 @@ mod tests {
             (r#"{"labels": {"max": "?"}}"#, false),
             (r#"{"requests": [{"name": "?"}]}"#, false),
         ] {
-            let with = |amount: &str| api_json::from_str::<Value>(&template.replace('?', amount)).unwrap();
+            let with =
+                |amount: &str| api_json::from_str::<Value>(&template.replace('?', amount)).unwrap();
             assert_eq!(same(&with("1k"), &with("1e3")), is_amount, "{template}");
             assert!(!same(&with("1k"), &with("1Ki")), "{template}");
         }

@@ -148,10 +148,19 @@ impl Findings {
 
     /// `Unsupported value: "x": supported values: "A", "B"`. In Kubernetes some lists are sorted and some are not: give
     /// them in its order.
-    pub fn unsupported<'v>(&mut self, at: Path<'_>, value: impl Into<Shown<'v>>, supported: &[&str]) {
+    pub fn unsupported<'v>(
+        &mut self,
+        at: Path<'_>,
+        value: impl Into<Shown<'v>>,
+        supported: &[&str],
+    ) {
         let list: Vec<String> = supported.iter().map(|s| quoted(s)).collect();
         let (value, list) = (value.into(), list.join(", "));
-        self.push(Reason::NotSupported, at, format_args!("Unsupported value: {value}: supported values: {list}"));
+        self.push(
+            Reason::NotSupported,
+            at,
+            format_args!("Unsupported value: {value}: supported values: {list}"),
+        );
     }
 
     /// Unsupported unless it is one of these.
@@ -167,8 +176,17 @@ impl Findings {
     }
 
     /// `Duplicate value: "x": detail`
-    pub fn duplicate_because<'v>(&mut self, at: Path<'_>, value: impl Into<Shown<'v>>, detail: &str) {
-        self.push(Reason::Duplicate, at, format_args!("Duplicate value: {}: {detail}", value.into()));
+    pub fn duplicate_because<'v>(
+        &mut self,
+        at: Path<'_>,
+        value: impl Into<Shown<'v>>,
+        detail: &str,
+    ) {
+        self.push(
+            Reason::Duplicate,
+            at,
+            format_args!("Duplicate value: {}: {detail}", value.into()),
+        );
     }
 
     /// `Forbidden[: detail]`
@@ -184,7 +202,11 @@ impl Findings {
 
     /// `Not found: "x": detail`
     pub fn not_found_because(&mut self, at: Path<'_>, value: &str, detail: &str) {
-        self.push(Reason::NotFound, at, format_args!("Not found: {}: {detail}", Shown::Text(value)));
+        self.push(
+            Reason::NotFound,
+            at,
+            format_args!("Not found: {}: {detail}", Shown::Text(value)),
+        );
     }
 
     /// `Internal error: detail`
@@ -199,7 +221,11 @@ impl Findings {
 
     /// `Too many: N: must have at most M items`
     pub fn too_many(&mut self, at: Path<'_>, count: usize, max: usize) {
-        self.push(Reason::TooMany, at, format_args!("Too many: {count}: must have at most {max} items"));
+        self.push(
+            Reason::TooMany,
+            at,
+            format_args!("Too many: {count}: must have at most {max} items"),
+        );
     }
 
     /// The field may not change.
@@ -253,10 +279,19 @@ mod tests {
         check(&|f| f.required(at.field("a"), ""), "spec.a: Required value");
         check(&|f| f.required(at.field("a"), "why"), "spec.a: Required value: why");
         check(&|f| f.invalid(at, "x\n", "no"), "spec: Invalid value: \"x\\n\": no");
-        check(&|f| f.invalid(at, &json!({"app": "b"}), "no"), "spec: Invalid value: {\"app\":\"b\"}: no");
+        check(
+            &|f| f.invalid(at, &json!({"app": "b"}), "no"),
+            "spec: Invalid value: {\"app\":\"b\"}: no",
+        );
         check(&|f| f.invalid(at, &Value::Null, "no"), "spec: Invalid value: null: no");
-        check(&|f| f.one_of(at, "c", &["A", "B"]), "spec: Unsupported value: \"c\": supported values: \"A\", \"B\"");
+        check(
+            &|f| f.one_of(at, "c", &["A", "B"]),
+            "spec: Unsupported value: \"c\": supported values: \"A\", \"B\"",
+        );
         check(&|f| f.too_many(at, 3, 2), "spec: Too many: 3: must have at most 2 items");
-        check(&|f| f.immutable(at, &json!("a"), &json!("b")), "spec: Invalid value: \"a\": field is immutable");
+        check(
+            &|f| f.immutable(at, &json!("a"), &json!("b")),
+            "spec: Invalid value: \"a\": field is immutable",
+        );
     }
 }

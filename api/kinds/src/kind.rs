@@ -85,7 +85,8 @@ pub struct Conversion {
 pub type Selectable = (&'static str, fn(&Value) -> String);
 
 /// The verbs of an ordinary kind, in the order discovery prints them.
-pub const ALL_VERBS: &[&str] = &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
+pub const ALL_VERBS: &[&str] =
+    &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
 
 /// Scope of a kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -216,8 +217,14 @@ impl Strategy {
     };
 
     /// Runs `default`, and takes back what it has put into fields whose gates are off.
-    pub fn default_enabled(&self, object: &mut Value, gates: &FeatureGates, default: impl FnOnce(&mut Value)) {
-        let sent = self.gates_of_defaults.iter().any(|gate| !gates.enabled(*gate)).then(|| object.clone());
+    pub fn default_enabled(
+        &self,
+        object: &mut Value,
+        gates: &FeatureGates,
+        default: impl FnOnce(&mut Value),
+    ) {
+        let sent =
+            self.gates_of_defaults.iter().any(|gate| !gates.enabled(*gate)).then(|| object.clone());
         default(object);
         if let Some(sent) = sent {
             (self.drop_disabled)(object, Some(&sent), gates);
@@ -225,12 +232,19 @@ impl Strategy {
     }
 
     /// Runs `prepare`, and takes back its change of the generation if that has a gate which is off.
-    pub fn prepare_enabled(&self, object: &mut Value, gates: &FeatureGates, prepare: impl FnOnce(&mut Value)) {
+    pub fn prepare_enabled(
+        &self,
+        object: &mut Value,
+        gates: &FeatureGates,
+        prepare: impl FnOnce(&mut Value),
+    ) {
         let is_kept = self.gate_of_generation.is_some_and(|gate| !gates.enabled(gate));
         let before = is_kept.then(|| PartialObjectMetadata::of(object).metadata().clone());
         prepare(object);
         if let Some(before) = before {
-            PartialObjectMetadata::of_mut(object).metadata_mut().copy_from(&before, ObjectMeta::GENERATION);
+            PartialObjectMetadata::of_mut(object)
+                .metadata_mut()
+                .copy_from(&before, ObjectMeta::GENERATION);
         }
     }
 }
@@ -273,7 +287,9 @@ pub fn keep_all_but_status(new: &mut Value, old: &Value) {
 
 /// Sets `metadata.generation`.
 pub fn set_generation(new: &mut Value, generation: i64) {
-    if let Some(metadata) = PartialObjectMetadata::of_mut(new).get_mut(PartialObjectMetadata::METADATA) {
+    if let Some(metadata) =
+        PartialObjectMetadata::of_mut(new).get_mut(PartialObjectMetadata::METADATA)
+    {
         metadata.set_generation(generation);
     }
 }
@@ -325,7 +341,11 @@ fn name_cell(object: &Value) -> String {
 
 /// The age of an object, the last column of most tables.
 pub fn age(object: &Value, now_us: i64) -> Cell {
-    crate::time::age(PartialObjectMetadata::of(object).metadata().creation_timestamp().as_str(), now_us).into()
+    crate::time::age(
+        PartialObjectMetadata::of(object).metadata().creation_timestamp().as_str(),
+        now_us,
+    )
+    .into()
 }
 
 impl Kind {
@@ -377,7 +397,11 @@ impl Kind {
 
     /// `apps/v1`, or `v1` for the core group.
     pub fn api_version(&self) -> String {
-        if self.group.is_empty() { self.version.to_owned() } else { format!("{}/{}", self.group, self.version) }
+        if self.group.is_empty() {
+            self.version.to_owned()
+        } else {
+            format!("{}/{}", self.group, self.version)
+        }
     }
 
     /// `PodList`
@@ -405,7 +429,8 @@ impl Kind {
 
     /// The cells of an object, one per column of [`Kind::table_columns`]; `now` in microseconds since the epoch.
     pub fn table_cells(&self, object: &Value, now_us: i64) -> Vec<Cell> {
-        let mut cells: Vec<Cell> = self.name_cell.map(|show| show(object).into()).into_iter().collect();
+        let mut cells: Vec<Cell> =
+            self.name_cell.map(|show| show(object).into()).into_iter().collect();
         cells.extend((self.cells)(object, now_us));
         cells
     }
@@ -432,7 +457,9 @@ impl Kind {
         }
         let group = if self.group.is_empty() { "core" } else { self.group };
         match self.scope {
-            Scope::Namespaced => ["/registry/", group, "/", self.plural, "/", namespace, "/", name].concat(),
+            Scope::Namespaced => {
+                ["/registry/", group, "/", self.plural, "/", namespace, "/", name].concat()
+            }
             Scope::Cluster => ["/registry/", group, "/", self.plural, "/", name].concat(),
         }
     }

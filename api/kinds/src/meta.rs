@@ -28,11 +28,14 @@ const GROUPS_WITH_ANY_FINALIZER: [&str; 6] = [
 
 /// Removes owner references that equal an earlier one. Returns a warning if there were any.
 pub fn deduplicate_owners(object: &mut Value, is_after_admission: bool) -> Option<String> {
-    let metadata = PartialObjectMetadata::of_mut(object).get_mut(PartialObjectMetadata::METADATA)?;
-    let owners = metadata.get_mut(ObjectMeta::OWNER_REFERENCES).filter(|owners| owners.len() > 1)?;
+    let metadata =
+        PartialObjectMetadata::of_mut(object).get_mut(PartialObjectMetadata::METADATA)?;
+    let owners =
+        metadata.get_mut(ObjectMeta::OWNER_REFERENCES).filter(|owners| owners.len() > 1)?;
     let (mut seen, mut duplicates) = (BTreeSet::new(), Vec::new());
     owners.retain(|owner| {
-        let texts = [owner.uid(), owner.api_version(), owner.kind(), owner.name()].map(str::to_owned);
+        let texts =
+            [owner.uid(), owner.api_version(), owner.kind(), owner.name()].map(str::to_owned);
         let is_first = seen.insert((texts, owner.controller(), owner.block_owner_deletion()));
         if !is_first {
             duplicates.push(owner.uid().to_owned());
@@ -54,7 +57,11 @@ pub fn validate(kind: &Kind, object: &Value) -> Causes {
         let metadata = object.field(PartialObjectMetadata::METADATA);
         let prefix = metadata.field(ObjectMeta::GENERATE_NAME);
         if !prefix.is_blank() {
-            findings.names(prefix.at, prefix.text(), (kind.name_rule)(&names::masked(prefix.text())));
+            findings.names(
+                prefix.at,
+                prefix.text(),
+                (kind.name_rule)(&names::masked(prefix.text())),
+            );
         }
         let name = metadata.field(ObjectMeta::NAME);
         if name.require("name or generateName is required", findings) {
@@ -80,7 +87,10 @@ pub fn validate(kind: &Kind, object: &Value) -> Causes {
 /// Further findings about the metadata of an update, beyond those of [`validate`].
 pub fn validate_update(new: &Value, old: &Value) -> Causes {
     findings_of::<PartialObjectMetadata>(new, |object, findings| {
-        let (new, old) = (object.field(PartialObjectMetadata::METADATA), PartialObjectMetadata::of(old).metadata());
+        let (new, old) = (
+            object.field(PartialObjectMetadata::METADATA),
+            PartialObjectMetadata::of(old).metadata(),
+        );
         if old.deletion_timestamp().is_present() {
             new_finalizers(new.field(ObjectMeta::FINALIZERS), old.finalizers(), findings);
         }
@@ -116,7 +126,10 @@ pub(crate) fn validate_labels(labels: Cursor<'_, MapOf<String>>, findings: &mut 
 }
 
 /// Findings about annotations.
-pub(crate) fn validate_annotations(annotations: Cursor<'_, MapOf<String>>, findings: &mut Findings) {
+pub(crate) fn validate_annotations(
+    annotations: Cursor<'_, MapOf<String>>,
+    findings: &mut Findings,
+) {
     let mut bytes = 0;
     for (key, value) in annotations.iter() {
         findings.names(annotations.at, key, names::qualified_name(&key.to_lowercase()));
@@ -132,7 +145,8 @@ fn owners(owners: Cursor<'_, ListOf<OwnerReference>>, findings: &mut Findings) {
     for owner in owners.items() {
         let api_version = owner.field(OwnerReference::API_VERSION);
         let text = api_version.text();
-        if api_version.require("must not be empty", findings) && (text.ends_with('/') || text.matches('/').count() > 1)
+        if api_version.require("must not be empty", findings)
+            && (text.ends_with('/') || text.matches('/').count() > 1)
         {
             api_version.invalid("must be <group>/<version> or <version>", findings);
         }
@@ -160,7 +174,8 @@ fn owners(owners: Cursor<'_, ListOf<OwnerReference>>, findings: &mut Findings) {
 
 fn finalizers(kind: &Kind, all: Cursor<'_, ListOf<String>>, findings: &mut Findings) {
     let is_core_event = kind.group.is_empty() && kind.kind == "Event";
-    let takes_any_name = kind.is_custom() || is_core_event || GROUPS_WITH_ANY_FINALIZER.contains(&kind.group);
+    let takes_any_name =
+        kind.is_custom() || is_core_event || GROUPS_WITH_ANY_FINALIZER.contains(&kind.group);
     for finalizer in all.items() {
         finalizer.shown_at(all.at).name(names::qualified_name, findings);
         if !takes_any_name && !is_standard_finalizer(finalizer.text()) {
@@ -172,7 +187,8 @@ fn finalizers(kind: &Kind, all: Cursor<'_, ListOf<String>>, findings: &mut Findi
     }
 }
 
-pub(crate) const NO_STANDARD_FINALIZER: &str = "name is neither a standard finalizer name nor is it fully qualified";
+pub(crate) const NO_STANDARD_FINALIZER: &str =
+    "name is neither a standard finalizer name nor is it fully qualified";
 
 /// Whether a finalizer is Kubernetes' own, or says whose it is.
 pub(crate) fn is_standard_finalizer(finalizer: &str) -> bool {
@@ -228,7 +244,10 @@ mod tests {
         check(json!({"name": "a", "namespace": "default"}), &[]);
         check(
             json!({}),
-            &["metadata.name: Required value: name or generateName is required", "metadata.namespace: Required value"],
+            &[
+                "metadata.name: Required value: name or generateName is required",
+                "metadata.namespace: Required value",
+            ],
         );
         check(
             json!({"name": "a", "namespace": "a.b"}),
@@ -245,8 +264,7 @@ mod tests {
             json!({"name": "a", "namespace": "d", "annotations": {"k": "x".repeat(256 * 1024)}}),
             &["metadata.annotations: Too long: may not be more than 262144 bytes"],
         );
-        let owner =
-            |name: &str| json!({"apiVersion": "apps/v1", "kind": "K", "name": name, "uid": "u", "controller": true});
+        let owner = |name: &str| json!({"apiVersion": "apps/v1", "kind": "K", "name": name, "uid": "u", "controller": true});
         check(json!({"name": "a", "namespace": "d", "ownerReferences": [owner("x")]}), &[]);
         check(
             json!({"name": "a", "namespace": "d", "ownerReferences": [{"apiVersion": "a/b/c", "kind": "K", "name": "n", "uid": "u"}]}),
@@ -268,7 +286,8 @@ mod tests {
     #[test]
     fn updates_of_metadata_keep_what_identifies_an_object() {
         let check = |new: Value, old: Value, expected: &[&str]| {
-            let found = words(&validate_update(&json!({"metadata": new}), &json!({"metadata": old})));
+            let found =
+                words(&validate_update(&json!({"metadata": new}), &json!({"metadata": old})));
             assert_eq!(found, expected, "{new}");
         };
         let old = json!({"name": "a", "uid": "1", "generation": 2});

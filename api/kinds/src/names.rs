@@ -60,8 +60,12 @@ pub fn port_name(name: &str) -> Vec<String> {
     if name.len() > 15 {
         messages.push("must be no more than 15 characters".to_owned());
     }
-    if name.is_empty() || !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-') {
-        messages.push("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)".to_owned());
+    if name.is_empty()
+        || !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
+    {
+        messages.push(
+            "must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)".to_owned(),
+        );
     }
     if !name.bytes().any(|b| b.is_ascii_lowercase()) {
         messages.push("must contain at least one letter (a-z)".to_owned());
@@ -86,7 +90,9 @@ pub fn qualified_name(name: &str) -> Vec<String> {
             if prefix.is_empty() {
                 messages.push("prefix part must be non-empty".to_owned());
             } else {
-                messages.extend(dns1123_subdomain(prefix).into_iter().map(|m| format!("prefix part {m}")));
+                messages.extend(
+                    dns1123_subdomain(prefix).into_iter().map(|m| format!("prefix part {m}")),
+                );
             }
             local
         }
@@ -125,7 +131,9 @@ pub fn config_key(key: &str) -> Vec<String> {
     if key.len() > 253 {
         messages.push("must be no more than 253 characters".to_owned());
     }
-    if key.is_empty() || !key.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.')) {
+    if key.is_empty()
+        || !key.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.'))
+    {
         messages.push("a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. 'key.name',  or 'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')".to_owned());
     }
     if key == "." {
@@ -146,8 +154,7 @@ pub fn env_name(name: &str) -> Vec<String> {
     } else if name.bytes().all(|b| (0x20..0x7f).contains(&b) && b != b'=') {
         Vec::new()
     } else {
-        let message =
-            "a valid environment variable name must consist only of printable ASCII characters other than '='";
+        let message = "a valid environment variable name must consist only of printable ASCII characters other than '='";
         vec![message.to_owned()]
     }
 }
@@ -157,7 +164,11 @@ pub fn path_segment(name: &str) -> Vec<String> {
     if name == "." || name == ".." {
         return vec![format!("may not be '{name}'")];
     }
-    ['/', '%'].iter().filter(|c| name.contains(**c)).map(|c| format!("may not contain '{c}'")).collect()
+    ['/', '%']
+        .iter()
+        .filter(|c| name.contains(**c))
+        .map(|c| format!("may not contain '{c}'"))
+        .collect()
 }
 
 /// A subdomain whose first label is `*`.
@@ -194,7 +205,10 @@ pub fn http_header(name: &str) -> Vec<String> {
 
 /// A share of a whole: `25%`.
 pub fn percent(text: &str) -> Vec<String> {
-    if text.strip_suffix('%').is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit())) {
+    if text
+        .strip_suffix('%')
+        .is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()))
+    {
         return Vec::new();
     }
     vec!["a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')".to_owned()]
@@ -207,25 +221,37 @@ pub fn port_number(port: i64) -> Vec<String> {
 
 /// A number from `min` to `max`.
 pub fn in_range(value: i64, min: i64, max: i64) -> Vec<String> {
-    if (min..=max).contains(&value) { Vec::new() } else { vec![format!("must be between {min} and {max}, inclusive")] }
+    if (min..=max).contains(&value) {
+        Vec::new()
+    } else {
+        vec![format!("must be between {min} and {max}, inclusive")]
+    }
 }
 
 /// An IP address in its canonical form.
 pub fn ip_address(text: &str) -> Vec<String> {
     let Ok(address) = text.parse::<IpAddr>() else {
-        return vec![if sloppy_ip(text) { "must not have leading 0s" } else { NOT_AN_IP }.to_owned()];
+        return vec![
+            if sloppy_ip(text) { "must not have leading 0s" } else { NOT_AN_IP }.to_owned(),
+        ];
     };
     if mapped(address) {
         return vec!["must not be an IPv4-mapped IPv6 address".to_owned()];
     }
     let canonical = address.to_string();
-    if canonical == text { Vec::new() } else { vec![format!("must be in canonical form ({canonical:?})")] }
+    if canonical == text {
+        Vec::new()
+    } else {
+        vec![format!("must be in canonical form ({canonical:?})")]
+    }
 }
 
 /// An IP address in any form but those that are read differently by different programs.
 pub fn legacy_ip_address(text: &str) -> Vec<String> {
     match text.parse::<IpAddr>() {
-        Ok(address) if mapped(address) => vec!["must not be an IPv4-mapped IPv6 address".to_owned()],
+        Ok(address) if mapped(address) => {
+            vec!["must not be an IPv4-mapped IPv6 address".to_owned()]
+        }
         Ok(_) => Vec::new(),
         Err(_) => ip_address(text),
     }
@@ -234,7 +260,9 @@ pub fn legacy_ip_address(text: &str) -> Vec<String> {
 /// A network in its canonical form: `10.9.8.0/24`.
 pub fn cidr(text: &str) -> Vec<String> {
     match network(text) {
-        Ok(canonical) if canonical != text => vec![format!("must be in canonical form ({canonical:?})")],
+        Ok(canonical) if canonical != text => {
+            vec![format!("must be in canonical form ({canonical:?})")]
+        }
         Ok(_) => Vec::new(),
         Err(message) => vec![message.to_owned()],
     }
@@ -264,10 +292,16 @@ fn network(text: &str) -> Result<String, &'static str> {
     let Some((address, bits)) = text.split_once('/') else { return Err(NOT_A_CIDR) };
     let Ok(address) = address.parse::<IpAddr>() else {
         let sloppy = sloppy_ip(address) && bits.parse::<u8>().is_ok_and(|b| b <= 32);
-        return Err(if sloppy { "must not have leading 0s in IP or prefix length" } else { NOT_A_CIDR });
+        return Err(if sloppy {
+            "must not have leading 0s in IP or prefix length"
+        } else {
+            NOT_A_CIDR
+        });
     };
     let width = if address.is_ipv4() { 32 } else { 128 };
-    let Some(length) = bits.parse::<u32>().ok().filter(|n| *n <= width) else { return Err(NOT_A_CIDR) };
+    let Some(length) = bits.parse::<u32>().ok().filter(|n| *n <= width) else {
+        return Err(NOT_A_CIDR);
+    };
     if bits != length.to_string() {
         return Err("must not have leading 0s in IP or prefix length");
     }
@@ -292,8 +326,9 @@ pub fn is_ip(text: &str) -> bool {
 /// An IPv4 address but for leading zeros.
 fn sloppy_ip(text: &str) -> bool {
     let parts: Vec<&str> = text.split('.').collect();
-    let number =
-        |part: &&str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit()) && part.parse::<u8>().is_ok();
+    let number = |part: &&str| {
+        !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit()) && part.parse::<u8>().is_ok()
+    };
     parts.len() == 4 && parts.iter().all(number)
 }
 
@@ -342,8 +377,8 @@ fn wordlike(name: &str) -> bool {
 
 /// An identifier as in C.
 pub fn c_identifier(name: &str) -> Vec<String> {
-    let is_valid =
-        name.starts_with(|c: char| !c.is_ascii_digit()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    let is_valid = name.starts_with(|c: char| !c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     let message = "a valid C identifier must start with alphabetic character or '_', followed by a string of alphanumeric characters or '_' (e.g. 'my_name',  or 'MY_NAME',  or 'MyName', regex used for validation is '[A-Za-z_][A-Za-z0-9_]*')";
     if is_valid { Vec::new() } else { vec![message.to_owned()] }
 }
@@ -366,8 +401,9 @@ mod tests {
 
     #[test]
     fn names_are_judged_as_kubernetes_judges_them() {
-        let check =
-            |rule: fn(&str) -> Vec<String>, name: &str, sound: bool| assert_eq!(rule(name).is_empty(), sound, "{name}");
+        let check = |rule: fn(&str) -> Vec<String>, name: &str, sound: bool| {
+            assert_eq!(rule(name).is_empty(), sound, "{name}")
+        };
         check(dns1123_label, "a-1", true);
         check(dns1123_label, "a.b", false);
         check(dns1123_label, "-a", false);

@@ -95,8 +95,16 @@ pub(crate) fn by_name<T: View>(list: &ListOf<T>, name: Field<T, String>) -> BTre
 }
 
 /// The entries of a map field; none when it is absent.
-pub fn entries<'a>(value: &'a Value, name: &str) -> impl Iterator<Item = (&'a str, &'a Value)> + use<'a> {
-    value.get(name).and_then(Value::as_object).into_iter().flatten().map(|(key, value)| (key.as_str(), value))
+pub fn entries<'a>(
+    value: &'a Value,
+    name: &str,
+) -> impl Iterator<Item = (&'a str, &'a Value)> + use<'a> {
+    value
+        .get(name)
+        .and_then(Value::as_object)
+        .into_iter()
+        .flatten()
+        .map(|(key, value)| (key.as_str(), value))
 }
 
 /// How many items or entries a list or map field has.

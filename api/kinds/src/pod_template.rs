@@ -34,13 +34,21 @@ pub(crate) fn validate(template: Cursor<'_, PodTemplateSpec>, findings: &mut Fin
 }
 
 /// Findings about a template whose pods run for ever, on behalf of a workload of this kind.
-pub(crate) fn validate_endless(template: Cursor<'_, PodTemplateSpec>, kind: &str, findings: &mut Findings) {
+pub(crate) fn validate_endless(
+    template: Cursor<'_, PodTemplateSpec>,
+    kind: &str,
+    findings: &mut Findings,
+) {
     validate(template, findings);
     validate_restarts(template, kind, findings);
 }
 
 /// The pods of a workload of this kind are always restarted, and have no deadline.
-pub(crate) fn validate_restarts(template: Cursor<'_, PodTemplateSpec>, kind: &str, findings: &mut Findings) {
+pub(crate) fn validate_restarts(
+    template: Cursor<'_, PodTemplateSpec>,
+    kind: &str,
+    findings: &mut Findings,
+) {
     let spec = template.field(PodTemplateSpec::SPEC);
     let policy = spec.field(PodSpec::RESTART_POLICY);
     findings.one_of(policy.at, policy.text(), &[RestartPolicy::Always.as_str()]);
@@ -60,7 +68,8 @@ pub(crate) fn validate_selector(
     if workload != "daemonset" {
         wanted.require("", findings);
     }
-    if wanted.is_set() && wanted.match_labels().is_empty() && wanted.match_expressions().is_empty() {
+    if wanted.is_set() && wanted.match_labels().is_empty() && wanted.match_expressions().is_empty()
+    {
         wanted.invalid(&format!("empty selector is invalid for {workload}"), findings);
     }
     let is_readable = validate_readable_selector(wanted, template, findings);
@@ -89,7 +98,11 @@ pub(crate) fn validate_readable_selector(
 }
 
 /// The selector of a workload must select the pods of its template.
-pub(crate) fn validate_selected(template: Cursor<'_, PodTemplateSpec>, selector: &Selector, findings: &mut Findings) {
+pub(crate) fn validate_selected(
+    template: Cursor<'_, PodTemplateSpec>,
+    selector: &Selector,
+    findings: &mut Findings,
+) {
     let metadata = template.field(PodTemplateSpec::METADATA);
     let labels = metadata.field(ObjectMeta::LABELS);
     if !selector.matches_json(labels.value) {
@@ -113,12 +126,18 @@ pub(crate) fn drop_disabled(new: &mut Value, old: Option<&Value>, gates: &Featur
 pub(crate) fn validate_gated(new: &Value, old: Option<&Value>, gates: &FeatureGates) -> Causes {
     let old = old.map_or(ReplicaSet::absent(), ReplicaSet::of).spec().template().spec();
     findings_at(new, ReplicaSet::SPEC, |spec, findings| {
-        pod::gated::validate(spec.field(ReplicaSetSpec::TEMPLATE).field(PodTemplateSpec::SPEC), old, gates, findings);
+        pod::gated::validate(
+            spec.field(ReplicaSetSpec::TEMPLATE).field(PodTemplateSpec::SPEC),
+            old,
+            gates,
+            findings,
+        );
     })
 }
 
 /// A workload that has its template where a ReplicaSet has it.
-pub(crate) const WORKLOAD: Strategy = Strategy { drop_disabled, validate_gated, ..Strategy::SPEC_AND_STATUS };
+pub(crate) const WORKLOAD: Strategy =
+    Strategy { drop_disabled, validate_gated, ..Strategy::SPEC_AND_STATUS };
 
 /// Whether a workload's spec is worth another look: it is new, or has changed.
 pub(crate) fn is_news(new: &Value, old: Option<&Value>) -> bool {
@@ -152,7 +171,8 @@ pub(crate) fn warnings_with_name(new: &Value, old: Option<&Value>) -> Vec<String
 /// The wide columns Containers and Images.
 pub(crate) fn container_cells(template: &PodTemplateSpec) -> [Cell; 2] {
     let containers = template.spec().containers();
-    [Container::name, Container::image].map(|read| containers.iter().map(read).collect::<Vec<_>>().join(",").into())
+    [Container::name, Container::image]
+        .map(|read| containers.iter().map(read).collect::<Vec<_>>().join(",").into())
 }
 
 /// The wide columns Containers, Images and Selector of a workload.

@@ -2,7 +2,8 @@
 
 use api_json::Value;
 use api_types::policy::{
-    PodDisruptionBudget as Budget, PodDisruptionBudgetSpec as Spec, PodDisruptionBudgetStatus as Status,
+    PodDisruptionBudget as Budget, PodDisruptionBudgetSpec as Spec,
+    PodDisruptionBudgetStatus as Status,
 };
 use api_types::{IntOrString, View};
 
@@ -24,8 +25,12 @@ pub static POD_DISRUPTION_BUDGET: Kind = Kind {
         unconditional_update: false,
         validate,
         validate_status: |new, _| {
-            let counts =
-                [Status::DISRUPTIONS_ALLOWED, Status::CURRENT_HEALTHY, Status::DESIRED_HEALTHY, Status::EXPECTED_PODS];
+            let counts = [
+                Status::DISRUPTIONS_ALLOWED,
+                Status::CURRENT_HEALTHY,
+                Status::DESIRED_HEALTHY,
+                Status::EXPECTED_PODS,
+            ];
             findings_at(new, Budget::STATUS, |status, findings| {
                 conditions::validate(status.field(Status::CONDITIONS), findings);
                 status.non_negatives(&counts, findings);
@@ -33,7 +38,12 @@ pub static POD_DISRUPTION_BUDGET: Kind = Kind {
         },
         ..Strategy::SPEC_AND_STATUS
     },
-    columns: &[column("Min Available"), column("Max Unavailable"), integer("Allowed Disruptions"), column("Age")],
+    columns: &[
+        column("Min Available"),
+        column("Max Unavailable"),
+        integer("Allowed Disruptions"),
+        column("Age"),
+    ],
     cells,
     name_rule: names::path_segment,
     ..Kind::BASE
@@ -55,7 +65,10 @@ fn validate(object: &Value) -> Causes {
         if spec.has(Spec::MIN_AVAILABLE) && spec.has(Spec::MAX_UNAVAILABLE) {
             spec.invalid("minAvailable and maxUnavailable cannot be both set", findings);
         }
-        for amount in [Spec::MIN_AVAILABLE, Spec::MAX_UNAVAILABLE].into_iter().filter_map(|name| spec.find(name)) {
+        for amount in [Spec::MIN_AVAILABLE, Spec::MAX_UNAVAILABLE]
+            .into_iter()
+            .filter_map(|name| spec.find(name))
+        {
             number_or_percent(amount, findings);
             at_most_all(amount, findings);
         }
@@ -88,7 +101,8 @@ mod tests {
     #[test]
     fn budgets_are_judged_as_kubernetes_judges_them() {
         let check = |spec: Value, expected: &[&str]| {
-            let found: Vec<String> = validate(&json!({"spec": spec})).iter().map(ToString::to_string).collect();
+            let found: Vec<String> =
+                validate(&json!({"spec": spec})).iter().map(ToString::to_string).collect();
             assert_eq!(found, expected);
         };
         check(json!({"minAvailable": "50%", "selector": {}}), &[]);

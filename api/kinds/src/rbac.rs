@@ -1,7 +1,9 @@
 //! Roles and their bindings (rbac.authorization.k8s.io/v1).
 
 use api_json::Value;
-use api_types::rbac::{AggregationRule, ClusterRole, PolicyRule, Role, RoleBinding, RoleRef, Subject};
+use api_types::rbac::{
+    AggregationRule, ClusterRole, PolicyRule, Role, RoleBinding, RoleRef, Subject,
+};
 use api_types::{ListOf, View};
 
 use crate::defaults::Defaults;
@@ -20,7 +22,9 @@ pub static ROLE: Kind = Kind {
     singular: "role",
     schema: "io.k8s.api.rbac.v1.Role",
     strategy: Strategy {
-        validate: |role| findings_at(role, Role::RULES, |list, findings| rules(list, true, findings)),
+        validate: |role| {
+            findings_at(role, Role::RULES, |list, findings| rules(list, true, findings))
+        },
         create_on_update: true,
         ..Strategy::PLAIN
     },
@@ -86,7 +90,8 @@ pub static CLUSTER_ROLE_BINDING: Kind = Kind {
     ..Kind::BASE
 };
 
-const ROLE_COLUMNS: &[Column] = &[Column { name: "Created At", kind: "date", format: "", priority: 0 }];
+const ROLE_COLUMNS: &[Column] =
+    &[Column { name: "Created At", kind: "date", format: "", priority: 0 }];
 const BINDING_COLUMNS: &[Column] =
     &[column("Role"), column("Age"), wide("Users"), wide("Groups"), wide("ServiceAccounts")];
 
@@ -99,15 +104,23 @@ fn rules(rules: Cursor<'_, ListOf<PolicyRule>>, namespaced: bool, findings: &mut
         rule.field(PolicyRule::VERBS).require("", findings);
         let urls = rule.field(PolicyRule::NON_RESOURCE_URLS);
         if urls.is_empty() {
-            rule.field(PolicyRule::API_GROUPS).require("resource rules must supply at least one api group", findings);
-            rule.field(PolicyRule::RESOURCES).require("resource rules must supply at least one resource", findings);
+            rule.field(PolicyRule::API_GROUPS)
+                .require("resource rules must supply at least one api group", findings);
+            rule.field(PolicyRule::RESOURCES)
+                .require("resource rules must supply at least one resource", findings);
             continue;
         }
         if namespaced {
             urls.invalid("namespaced rules cannot apply to non-resource URLs", findings);
         }
-        if [rule.api_groups(), rule.resources(), rule.resource_names()].iter().any(|list| !list.is_empty()) {
-            urls.invalid("rules cannot apply to both regular resources and non-resource URLs", findings);
+        if [rule.api_groups(), rule.resources(), rule.resource_names()]
+            .iter()
+            .any(|list| !list.is_empty())
+        {
+            urls.invalid(
+                "rules cannot apply to both regular resources and non-resource URLs",
+                findings,
+            );
         }
     }
 }
@@ -117,7 +130,10 @@ fn cluster_role(object: &Value) -> Causes {
         rules(role.field(ClusterRole::RULES), false, findings);
         if let Some(aggregation) = role.find(ClusterRole::AGGREGATION_RULE) {
             let selectors = aggregation.field(AggregationRule::CLUSTER_ROLE_SELECTORS);
-            selectors.require("at least one clusterRoleSelector required if aggregationRule is non-nil", findings);
+            selectors.require(
+                "at least one clusterRoleSelector required if aggregationRule is non-nil",
+                findings,
+            );
             for one in selectors.items() {
                 let mut own = Findings::default();
                 selector::validate_label_selector(one, &mut own);
@@ -147,7 +163,10 @@ fn validate_binding(object: &Value, kinds: &[&str]) -> Causes {
         role.field(RoleRef::API_GROUP).supported(&[GROUP], findings);
         role.field(RoleRef::KIND).supported(kinds, findings);
         role.field(RoleRef::NAME).required_name(names::path_segment, findings);
-        binding.field(RoleBinding::SUBJECTS).items().for_each(|one| subject(one, kinds.contains(&"Role"), findings));
+        binding
+            .field(RoleBinding::SUBJECTS)
+            .items()
+            .for_each(|one| subject(one, kinds.contains(&"Role"), findings));
     })
 }
 
@@ -206,10 +225,15 @@ mod tests {
         let check = |kind: &Kind, object: Value, expected: &[&str]| {
             let mut object = object;
             (kind.strategy.default)(&mut object);
-            let found: Vec<String> = (kind.strategy.validate)(&object).iter().map(ToString::to_string).collect();
+            let found: Vec<String> =
+                (kind.strategy.validate)(&object).iter().map(ToString::to_string).collect();
             assert_eq!(found, expected);
         };
-        check(&ROLE, json!({"rules": [{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]}), &[]);
+        check(
+            &ROLE,
+            json!({"rules": [{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]}),
+            &[],
+        );
         check(
             &ROLE,
             json!({"rules": [{"nonResourceURLs": ["/healthz"], "verbs": ["get"]}]}),

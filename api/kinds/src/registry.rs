@@ -2,8 +2,9 @@
 
 use crate::strategy::PartialUpdate;
 use crate::{
-    Kind, admission_registration, api_registration, apiextensions, apps, autoscaling, batch, certificates, core,
-    flow_control, networking, pod, policy, rbac, resource, runtime_class, scale, scheduling, storage,
+    Kind, admission_registration, api_registration, apiextensions, apps, autoscaling, batch,
+    certificates, core, flow_control, networking, pod, policy, rbac, resource, runtime_class,
+    scale, scheduling, storage,
 };
 
 /// All kinds, in the order discovery lists them. Of several versions the first one is preferred.
@@ -90,7 +91,11 @@ pub fn by_resource(group: &str, version: &str, plural: &str) -> Option<&'static 
 /// The kind of an object's `apiVersion` and `kind`, virtual ones included.
 pub fn by_kind(api_version: &str, kind: &str) -> Option<&'static Kind> {
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-    KINDS.iter().chain(VIRTUAL).copied().find(|k| k.kind == kind && k.group == group && k.version == version)
+    KINDS
+        .iter()
+        .chain(VIRTUAL)
+        .copied()
+        .find(|k| k.kind == kind && k.group == group && k.version == version)
 }
 
 /// The kind of a group and plural, in its preferred version.
@@ -120,9 +125,20 @@ mod tests {
     fn kinds_are_told_apart() {
         let mut seen = BTreeSet::new();
         for kind in KINDS.iter().chain(VIRTUAL) {
-            assert!(seen.insert((kind.group, kind.version, kind.plural)), "{} is there twice", kind.plural);
-            assert!(kind.schema.ends_with(&format!(".{}.{}", kind.version, kind.kind)), "{}", kind.schema);
-            assert_eq!(by_kind(&kind.api_version(), kind.kind).map(|k| k.plural), Some(kind.plural));
+            assert!(
+                seen.insert((kind.group, kind.version, kind.plural)),
+                "{} is there twice",
+                kind.plural
+            );
+            assert!(
+                kind.schema.ends_with(&format!(".{}.{}", kind.version, kind.kind)),
+                "{}",
+                kind.schema
+            );
+            assert_eq!(
+                by_kind(&kind.api_version(), kind.kind).map(|k| k.plural),
+                Some(kind.plural)
+            );
         }
         let mut short = BTreeSet::new();
         for name in KINDS.iter().filter(|k| k.stored_as.is_none()).flat_map(|k| k.short_names) {
@@ -147,7 +163,12 @@ mod tests {
             (strategy.warnings)(&object, None);
             (strategy.warnings)(&object, Some(&old));
             kind.selectable.iter().for_each(|(_, read)| drop(read(&object)));
-            assert_eq!(kind.table_cells(&object, 0).len(), kind.table_columns().count(), "{}", kind.kind);
+            assert_eq!(
+                kind.table_cells(&object, 0).len(),
+                kind.table_columns().count(),
+                "{}",
+                kind.kind
+            );
         }
     }
 

@@ -24,14 +24,19 @@ pub static RUNTIME_CLASS: Kind = Kind {
     strategy: Strategy {
         default: |class| {
             let overhead = RuntimeClass::of_mut(class).get_mut(RuntimeClass::OVERHEAD);
-            if let Some(fixed) = overhead.and_then(|overhead| overhead.get_mut(Overhead::POD_FIXED)) {
+            if let Some(fixed) = overhead.and_then(|overhead| overhead.get_mut(Overhead::POD_FIXED))
+            {
                 fixed.values_mut().map(Some).for_each(canonicalize);
             }
         },
         validate,
         validate_update: |new, old| immutable_fields(new, old, &[RuntimeClass::HANDLER]),
         warnings: |class, _| {
-            let messages = RuntimeClass::of(class).scheduling().node_selector().keys().filter_map(replaced_label);
+            let messages = RuntimeClass::of(class)
+                .scheduling()
+                .node_selector()
+                .keys()
+                .filter_map(replaced_label);
             messages.map(|message| format!("scheduling.nodeSelector: {message}")).collect()
         },
         unconditional_update: false,

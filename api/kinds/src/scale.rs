@@ -33,12 +33,16 @@ fn validate(scale: &Value) -> Causes {
 pub fn of(object: &Value) -> Value {
     let workload = ReplicaSet::of(object);
     let mut metadata = ObjectMeta::default();
-    for field in [ObjectMeta::NAME, ObjectMeta::NAMESPACE, ObjectMeta::UID, ObjectMeta::RESOURCE_VERSION] {
+    for field in
+        [ObjectMeta::NAME, ObjectMeta::NAMESPACE, ObjectMeta::UID, ObjectMeta::RESOURCE_VERSION]
+    {
         metadata.copy_from(workload.metadata(), field);
     }
     metadata.copy_from(workload.metadata(), ObjectMeta::CREATION_TIMESTAMP);
     let selector = match workload.kind() {
-        "ReplicationController" => Selector::from_map(ReplicationController::of(object).spec().selector().json()),
+        "ReplicationController" => {
+            Selector::from_map(ReplicationController::of(object).spec().selector().json())
+        }
         _ => Selector::from_object(workload.spec().selector().json()),
     };
     typed!(Scale {
@@ -59,7 +63,9 @@ pub fn set(object: &mut Value, scale: &Value) -> Result<(), String> {
     let (workload, wanted) = (ReplicaSet::of_mut(object), Scale::of(scale));
     let name = wanted.metadata().name();
     if !name.is_empty() && workload.metadata().name() != name {
-        return Err(format!("the name of the scale object ({name}) does not match the name on the URL"));
+        return Err(format!(
+            "the name of the scale object ({name}) does not match the name on the URL"
+        ));
     }
     if let Some(cause) = validate(scale).first() {
         return Err(cause.to_string());

@@ -9,8 +9,11 @@ use crate::equality::same_in;
 use crate::kind::{bump_generation, keep_all_but_status, keep_status, set_generation, set_status};
 
 /// A kind without a status, whose spec bumps the generation.
-pub(crate) const SPEC_ONLY: Strategy =
-    Strategy { prepare_create: |new| set_generation(new, 1), prepare_update: bump_generation, ..Strategy::PLAIN };
+pub(crate) const SPEC_ONLY: Strategy = Strategy {
+    prepare_create: |new| set_generation(new, 1),
+    prepare_update: bump_generation,
+    ..Strategy::PLAIN
+};
 
 /// A kind with a status, and without a generation.
 pub(crate) const STATUS_ONLY: Strategy = Strategy {
@@ -38,7 +41,9 @@ pub(crate) fn take_status_alone(new: &mut Value, old: &Value) {
 /// The metadata that clients write stays as it was.
 pub(crate) fn keep_metadata(new: &mut Value, old: &Value) {
     let old = PartialObjectMetadata::of(old).metadata();
-    if let Some(metadata) = PartialObjectMetadata::of_mut(new).get_mut(PartialObjectMetadata::METADATA) {
+    if let Some(metadata) =
+        PartialObjectMetadata::of_mut(new).get_mut(PartialObjectMetadata::METADATA)
+    {
         metadata.copy_from(old, ObjectMeta::LABELS);
         metadata.copy_from(old, ObjectMeta::ANNOTATIONS);
         metadata.copy_from(old, ObjectMeta::FINALIZERS);
@@ -49,6 +54,9 @@ pub(crate) fn keep_metadata(new: &mut Value, old: &Value) {
 /// Bumps the generation when a field has changed, for kinds that have no spec or begin without a generation.
 pub(crate) fn bump_generation_by<K: View, T>(field: Field<K, T>, new: &mut Value, old: &Value) {
     if !same_in(field.name(), K::of(new).json_at(field), K::of(old).json_at(field)) {
-        set_generation(new, PartialObjectMetadata::of(old).metadata().generation().unwrap_or(0) + 1);
+        set_generation(
+            new,
+            PartialObjectMetadata::of(old).metadata().generation().unwrap_or(0) + 1,
+        );
     }
 }

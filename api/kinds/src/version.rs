@@ -24,7 +24,11 @@ pub const fn of<V: Version>(stored: &'static Kind) -> Kind {
     Kind {
         strategy: strategy::<V>(stored.strategy),
         cells: cells::<V>,
-        stored_as: Some(Conversion { storage: stored, to_storage: V::to_stored, from_storage: V::from_stored }),
+        stored_as: Some(Conversion {
+            storage: stored,
+            to_storage: V::to_stored,
+            from_storage: V::from_stored,
+        }),
         ..*stored
     }
 }
@@ -79,7 +83,8 @@ fn judge<V: Version>(new: &Value, old: &Value, judge: fn(&Value, &Value) -> Caus
 pub fn priority(name: &str) -> impl Ord + use<> {
     let rank = || {
         let rest = name.strip_prefix('v')?;
-        let (stability, (major, minor)) = match (rest.split_once("alpha"), rest.split_once("beta")) {
+        let (stability, (major, minor)) = match (rest.split_once("alpha"), rest.split_once("beta"))
+        {
             (Some(numbers), _) => (0, numbers),
             (_, Some(numbers)) => (1, numbers),
             _ => (2, (rest, "0")),
@@ -93,7 +98,18 @@ pub fn priority(name: &str) -> impl Ord + use<> {
 mod tests {
     #[test]
     fn stable_and_high_versions_are_preferred() {
-        let sorted = ["v10", "v2", "v1", "v11beta2", "v10beta3", "v3beta1", "v12alpha1", "v11alpha2", "foo1", "foo10"];
+        let sorted = [
+            "v10",
+            "v2",
+            "v1",
+            "v11beta2",
+            "v10beta3",
+            "v3beta1",
+            "v12alpha1",
+            "v11alpha2",
+            "foo1",
+            "foo10",
+        ];
         assert!(sorted.is_sorted_by_key(|name| super::priority(name)));
     }
 }

@@ -4,7 +4,9 @@
 use std::net::IpAddr;
 
 use api_json::Value;
-use api_types::core::{LoadBalancerStatus, NodeSelectorRequirement, NodeSelectorTerm, Service, ServiceStatus};
+use api_types::core::{
+    LoadBalancerStatus, NodeSelectorRequirement, NodeSelectorTerm, Service, ServiceStatus,
+};
 use api_types::meta::{LabelSelector, ObjectMeta, PartialObjectMetadata};
 use api_types::{Amount, MapOf, View};
 use std::fmt::Display;
@@ -33,10 +35,19 @@ const REPLACED_LABELS: &[(&str, &str)] = &[
         "failure-domain.beta.kubernetes.io/region",
         "deprecated since v1.17; use \"topology.kubernetes.io/region\" instead",
     ),
-    ("failure-domain.beta.kubernetes.io/zone", "deprecated since v1.17; use \"topology.kubernetes.io/zone\" instead"),
-    ("beta.kubernetes.io/instance-type", "deprecated since v1.17; use \"node.kubernetes.io/instance-type\" instead"),
+    (
+        "failure-domain.beta.kubernetes.io/zone",
+        "deprecated since v1.17; use \"topology.kubernetes.io/zone\" instead",
+    ),
+    (
+        "beta.kubernetes.io/instance-type",
+        "deprecated since v1.17; use \"node.kubernetes.io/instance-type\" instead",
+    ),
     ("app.kubernetes.io/created-by", "deprecated since v1.9"),
-    ("scheduler.alpha.kubernetes.io/preferAvoidPods", "deprecated since v1.22; use Taints and Tolerations instead"),
+    (
+        "scheduler.alpha.kubernetes.io/preferAvoidPods",
+        "deprecated since v1.22; use Taints and Tolerations instead",
+    ),
     ("node-role.kubernetes.io/master", "use \"node-role.kubernetes.io/control-plane\" instead"),
 ];
 
@@ -74,7 +85,11 @@ impl Warnings {
     }
 
     /// Annotations without an effect in this version.
-    pub(crate) fn annotations(&mut self, metadata: Cursor<'_, ObjectMeta>, deprecated: &[(&str, &str)]) {
+    pub(crate) fn annotations(
+        &mut self,
+        metadata: Cursor<'_, ObjectMeta>,
+        deprecated: &[(&str, &str)],
+    ) {
         let annotations = metadata.field(ObjectMeta::ANNOTATIONS);
         for (key, message) in deprecated.iter().filter(|(key, _)| annotations.contains_key(key)) {
             self.at(annotations.at.key(key), message);
@@ -86,18 +101,27 @@ impl Warnings {
         let messages = names::dns1123_label(PartialObjectMetadata::of(object).metadata().name());
         if !messages.is_empty() {
             let surprise = "which can result in surprising behavior; a DNS label is recommended";
-            self.say(format!("metadata.name: this is used in {used}, {surprise}: [{}]", messages.join(" ")));
+            self.say(format!(
+                "metadata.name: this is used in {used}, {surprise}: [{}]",
+                messages.join(" ")
+            ));
         }
     }
 
     /// Labels of nodes that a term selects by. Values count only where a wrong one selects nothing instead of being refused.
-    pub(crate) fn node_selector_term(&mut self, term: Cursor<'_, NodeSelectorTerm>, with_values: bool) {
+    pub(crate) fn node_selector_term(
+        &mut self,
+        term: Cursor<'_, NodeSelectorTerm>,
+        with_values: bool,
+    ) {
         for expression in term.field(NodeSelectorTerm::MATCH_EXPRESSIONS).items() {
             let key = expression.field(NodeSelectorRequirement::KEY);
             if let Some(message) = replaced_label(key.text()) {
                 self.at(key.at, format_args!("{} is {message}", key.text()));
             }
-            for value in expression.field(NodeSelectorRequirement::VALUES).items().filter(|_| with_values) {
+            for value in
+                expression.field(NodeSelectorRequirement::VALUES).items().filter(|_| with_values)
+            {
                 for message in names::label_value(value.text()) {
                     self.at(value.at, format_args!("{} is invalid, {message}", value.text()));
                 }
@@ -119,7 +143,10 @@ impl Warnings {
         for field in names.iter().map(|name| resources.key(name)) {
             if let Some(amount) = field.quantity().filter(|amount| !amount.is_whole()) {
                 let shown = quoted(&amount.to_string());
-                self.at(field.at, format_args!("fractional byte value {shown} is invalid, must be an integer"));
+                self.at(
+                    field.at,
+                    format_args!("fractional byte value {shown} is invalid, must be an integer"),
+                );
             }
         }
     }
@@ -131,32 +158,49 @@ impl Warnings {
         if !is_standard {
             self.at(at, format_args!("non-standard IP address {written} is invalid: use {plain}"));
         } else if written != plain {
-            self.at(at, format_args!("IPv6 address {written} should be in RFC 5952 canonical format ({plain})"));
+            self.at(
+                at,
+                format_args!(
+                    "IPv6 address {written} should be in RFC 5952 canonical format ({plain})"
+                ),
+            );
         }
     }
 
     /// A network that is written as it should not be.
     pub fn cidr(&mut self, value: &str, at: Path<'_>) {
         let Some((address, length)) = value.split_once('/') else { return };
-        let (Some((address, is_standard)), Ok(bits)) = (read_ip(address), length.parse::<u32>()) else { return };
+        let (Some((address, is_standard)), Ok(bits)) = (read_ip(address), length.parse::<u32>())
+        else {
+            return;
+        };
         let network = match address {
-            IpAddr::V4(v4) => IpAddr::V4((u32::from(v4) & u32::MAX.checked_shl(32 - bits.min(32)).unwrap_or(0)).into()),
-            IpAddr::V6(v6) => {
-                IpAddr::V6((u128::from(v6) & u128::MAX.checked_shl(128 - bits.min(128)).unwrap_or(0)).into())
-            }
+            IpAddr::V4(v4) => IpAddr::V4(
+                (u32::from(v4) & u32::MAX.checked_shl(32 - bits.min(32)).unwrap_or(0)).into(),
+            ),
+            IpAddr::V6(v6) => IpAddr::V6(
+                (u128::from(v6) & u128::MAX.checked_shl(128 - bits.min(128)).unwrap_or(0)).into(),
+            ),
         };
         let (written, plain) = (quoted(value), quoted(&format!("{network}/{bits}")));
         let mut sound = true;
         if network != address {
             let single = quoted(&format!("{address}/{}", if address.is_ipv4() { 32 } else { 128 }));
-            let message = format!("CIDR value {written} is ambiguous in this context (should be {plain} or {single}?)");
+            let message = format!(
+                "CIDR value {written} is ambiguous in this context (should be {plain} or {single}?)"
+            );
             self.at(at, message);
             sound = false;
         }
         if !is_standard || length != bits.to_string() {
             self.at(at, format_args!("non-standard CIDR value {written} is invalid: use {plain}"));
         } else if sound && written != plain {
-            self.at(at, format_args!("IPv6 CIDR value {written} should be in RFC 5952 canonical format ({plain})"));
+            self.at(
+                at,
+                format_args!(
+                    "IPv6 CIDR value {written} should be in RFC 5952 canonical format ({plain})"
+                ),
+            );
         }
     }
 }
@@ -165,10 +209,14 @@ impl Warnings {
 /// is either to others.
 pub(crate) fn read_ip(value: &str) -> Option<(IpAddr, bool)> {
     match value.parse::<IpAddr>() {
-        Ok(IpAddr::V6(v6)) => Some(v6.to_ipv4_mapped().map_or((v6.into(), true), |v4| (v4.into(), false))),
+        Ok(IpAddr::V6(v6)) => {
+            Some(v6.to_ipv4_mapped().map_or((v6.into(), true), |v4| (v4.into(), false)))
+        }
         Ok(address) => Some((address, true)),
         Err(_) => {
-            let octet = |part: &str| part.parse::<u8>().ok().filter(|_| part.bytes().all(|byte| byte.is_ascii_digit()));
+            let octet = |part: &str| {
+                part.parse::<u8>().ok().filter(|_| part.bytes().all(|byte| byte.is_ascii_digit()))
+            };
             let octets: Vec<u8> = value.split('.').map(octet).collect::<Option<_>>()?;
             let octets: [u8; 4] = octets.try_into().ok()?;
             Some((Ipv4Addr::from(octets).into(), false))
@@ -179,7 +227,9 @@ pub(crate) fn read_ip(value: &str) -> Option<(IpAddr, bool)> {
 /// Warnings about the addresses of a load balancer. An Ingress has them where a Service has.
 pub(crate) fn load_balancer(object: &Value) -> Vec<String> {
     let (mut warnings, status) = (Warnings::default(), Cursor::top(object, Service::STATUS));
-    for point in status.field(ServiceStatus::LOAD_BALANCER).field(LoadBalancerStatus::INGRESS).items() {
+    for point in
+        status.field(ServiceStatus::LOAD_BALANCER).field(LoadBalancerStatus::INGRESS).items()
+    {
         warnings.ip(point.ip(), point.at);
     }
     warnings.done()
@@ -200,16 +250,25 @@ mod tests {
     #[test]
     fn addresses_are_to_be_written_in_one_way() {
         let at = Path::root("a");
-        let ip = |value: &str, expected: &[&str]| assert_eq!(of(|w| w.ip(value, at)), expected, "{value}");
+        let ip = |value: &str, expected: &[&str]| {
+            assert_eq!(of(|w| w.ip(value, at)), expected, "{value}")
+        };
         ip("10.0.0.1", &[]);
         ip("2001:db8::1", &[]);
         ip("010.0.0.1", &["a: non-standard IP address \"010.0.0.1\" is invalid: use \"10.0.0.1\""]);
-        ip("::ffff:10.0.0.1", &["a: non-standard IP address \"::ffff:10.0.0.1\" is invalid: use \"10.0.0.1\""]);
+        ip(
+            "::ffff:10.0.0.1",
+            &["a: non-standard IP address \"::ffff:10.0.0.1\" is invalid: use \"10.0.0.1\""],
+        );
         ip(
             "2001:DB8::1",
-            &["a: IPv6 address \"2001:DB8::1\" should be in RFC 5952 canonical format (\"2001:db8::1\")"],
+            &[
+                "a: IPv6 address \"2001:DB8::1\" should be in RFC 5952 canonical format (\"2001:db8::1\")",
+            ],
         );
-        let cidr = |value: &str, expected: &[&str]| assert_eq!(of(|w| w.cidr(value, at)), expected, "{value}");
+        let cidr = |value: &str, expected: &[&str]| {
+            assert_eq!(of(|w| w.cidr(value, at)), expected, "{value}")
+        };
         cidr("10.0.0.0/8", &[]);
         cidr("0.0.0.0/0", &[]);
         cidr("2001:db8::/32", &[]);
@@ -219,10 +278,15 @@ mod tests {
                 "a: CIDR value \"10.0.0.1/8\" is ambiguous in this context (should be \"10.0.0.0/8\" or \"10.0.0.1/32\"?)",
             ],
         );
-        cidr("10.0.0.0/08", &["a: non-standard CIDR value \"10.0.0.0/08\" is invalid: use \"10.0.0.0/8\""]);
+        cidr(
+            "10.0.0.0/08",
+            &["a: non-standard CIDR value \"10.0.0.0/08\" is invalid: use \"10.0.0.0/8\""],
+        );
         cidr(
             "2001:DB8::/32",
-            &["a: IPv6 CIDR value \"2001:DB8::/32\" should be in RFC 5952 canonical format (\"2001:db8::/32\")"],
+            &[
+                "a: IPv6 CIDR value \"2001:DB8::/32\" should be in RFC 5952 canonical format (\"2001:db8::/32\")",
+            ],
         );
     }
 
@@ -230,8 +294,13 @@ mod tests {
     fn fractions_of_bytes_are_named() {
         let limits = json!({"memory": "1.2Gi", "ephemeral-storage": "1Gi", "cpu": "100m"});
         assert_eq!(
-            of(|w| w.fractions(Cursor::new(&limits, Path::root("limits")), &["memory", "ephemeral-storage"])),
-            ["limits[memory]: fractional byte value \"1288490188800m\" is invalid, must be an integer"]
+            of(|w| w.fractions(
+                Cursor::new(&limits, Path::root("limits")),
+                &["memory", "ephemeral-storage"]
+            )),
+            [
+                "limits[memory]: fractional byte value \"1288490188800m\" is invalid, must be an integer"
+            ]
         );
     }
 }

@@ -49,8 +49,10 @@ fn stands(said: &Value, made: &Value) -> bool {
 fn check(text: &str) {
     for manifest in documents(text) {
         let name = format!("{} {}", manifest["kind"], manifest["metadata"]["name"]);
-        let (version, kind) = (manifest["apiVersion"].as_str().unwrap(), manifest["kind"].as_str().unwrap());
-        let kind = registry::by_kind(version, kind).unwrap_or_else(|| panic!("{name} is of no known kind"));
+        let (version, kind) =
+            (manifest["apiVersion"].as_str().unwrap(), manifest["kind"].as_str().unwrap());
+        let kind = registry::by_kind(version, kind)
+            .unwrap_or_else(|| panic!("{name} is of no known kind"));
         let object = create(kind, &manifest);
         assert_eq!(findings(kind, &object), Vec::<String>::new(), "{name}");
         assert!(stands(&manifest, &object), "{name} came back as {object:#}");
@@ -71,7 +73,10 @@ fn check(text: &str) {
             // A Job's labels and selector, and a pod's account, are the server's: clients patch around them.
             if !matches!(kind.kind, "Job" | "Pod") {
                 assert_eq!(found, Vec::<Value>::new(), "{name}");
-                assert_eq!(new["metadata"]["generation"], object["metadata"]["generation"], "{name}");
+                assert_eq!(
+                    new["metadata"]["generation"], object["metadata"]["generation"],
+                    "{name}"
+                );
             }
         }
         assert_eq!(kind.table_cells(&object, 0).len(), kind.table_columns().count(), "{name}");
@@ -159,18 +164,25 @@ fn spoilt_manifests_are_refused_for_the_same_fields() {
     let manifests = documents(include_str!("manifests/extensions.yaml"));
     let mut differences = Vec::new();
     for line in include_str!("mutations.jsonl").lines() {
-        let (kind, pointer, value, expected): (String, String, Value, Vec<String>) = api_json::from_str(line).unwrap();
-        let mut manifest = manifests.iter().find(|manifest| manifest["kind"] == kind).unwrap().clone();
+        let (kind, pointer, value, expected): (String, String, Value, Vec<String>) =
+            api_json::from_str(line).unwrap();
+        let mut manifest =
+            manifests.iter().find(|manifest| manifest["kind"] == kind).unwrap().clone();
         let (parent, name) = pointer.rsplit_once('/').unwrap();
         match value {
-            Value::Null => drop(api_kinds::path::remove(manifest.pointer_mut(parent).unwrap(), name)),
+            Value::Null => {
+                drop(api_kinds::path::remove(manifest.pointer_mut(parent).unwrap(), name))
+            }
             value => *manifest.pointer_mut(&pointer).unwrap() = value,
         }
         let kind = registry::by_kind(manifest["apiVersion"].as_str().unwrap(), &kind).unwrap();
         let object = create(kind, &manifest);
-        let causes = [(kind.strategy.validate)(&object), (kind.strategy.validate_create)(&object)].concat();
-        let fields: std::collections::BTreeSet<String> = causes.into_iter().map(|cause| cause.field).collect();
-        let is_excused = fields.len() == expected.len() && OTHER_PATH.iter().any(|end| pointer.ends_with(end));
+        let causes =
+            [(kind.strategy.validate)(&object), (kind.strategy.validate_create)(&object)].concat();
+        let fields: std::collections::BTreeSet<String> =
+            causes.into_iter().map(|cause| cause.field).collect();
+        let is_excused =
+            fields.len() == expected.len() && OTHER_PATH.iter().any(|end| pointer.ends_with(end));
         if !fields.iter().eq(&expected) && !is_excused {
             differences.push(format!("{} {pointer}: {fields:?}, not {expected:?}", kind.kind));
         }

@@ -83,7 +83,11 @@ fn update(kind: &Kind, new: &mut Value, old: &Value, subresource: &str) -> Cause
         (kind.strategy.prepare_update)(new, old);
         causes.extend((kind.strategy.validate)(new));
         causes.extend((kind.strategy.validate_update)(new, old));
-        causes.extend((kind.strategy.validate_gated)(new, Some(old), &FeatureGates::kube_apiserver()));
+        causes.extend((kind.strategy.validate_gated)(
+            new,
+            Some(old),
+            &FeatureGates::kube_apiserver(),
+        ));
     }
     causes.extend(meta::validate(kind, new));
     causes.extend(meta::validate_update(new, old));
@@ -113,7 +117,9 @@ fn allot(object: &mut Value) {
         object["spec"]["clusterIPs"] = json!([ADDRESS]);
     }
     if has_node_ports(object) {
-        for (index, port) in object["spec"]["ports"].as_array_mut().into_iter().flatten().enumerate() {
+        for (index, port) in
+            object["spec"]["ports"].as_array_mut().into_iter().flatten().enumerate()
+        {
             port["nodePort"] = (FIRST_NODE_PORT + i64::try_from(index).unwrap()).into();
         }
     }
@@ -137,14 +143,17 @@ fn take_back(object: &mut Value) {
 }
 
 /// A set, for Kubernetes' own order is that of Go's maps.
-fn words(causes: impl Iterator<Item = (String, String, String)>) -> BTreeSet<(String, String, String)> {
+fn words(
+    causes: impl Iterator<Item = (String, String, String)>,
+) -> BTreeSet<(String, String, String)> {
     causes.map(|(reason, field, message)| (reason, field, plain(&message))).collect()
 }
 
 fn replay(bases: &Value, case: &Value) -> Result<(), String> {
     let base = case["base"].as_str().unwrap();
     let mut object = bases[base].clone();
-    let (version, name) = (object["apiVersion"].as_str().unwrap(), object["kind"].as_str().unwrap());
+    let (version, name) =
+        (object["apiVersion"].as_str().unwrap(), object["kind"].as_str().unwrap());
     let kind = match version {
         "events.k8s.io/v1" => &api_kinds::core::event::EVENTS_K8S_IO_EVENT,
         _ => registry::by_kind(version, name).unwrap(),
@@ -166,10 +175,13 @@ fn replay(bases: &Value, case: &Value) -> Result<(), String> {
             causes
         }
     };
-    let found = words(found.iter().map(|c| (c.reason.as_str().to_owned(), c.field.clone(), c.message.clone())));
+    let found = words(
+        found.iter().map(|c| (c.reason.as_str().to_owned(), c.field.clone(), c.message.clone())),
+    );
     let text = |v: &Value| v.as_str().unwrap_or_default().to_owned();
     let expected = case["causes"].as_array();
-    let expected = words(expected.into_iter().flatten().map(|c| (text(&c[0]), text(&c[1]), text(&c[2]))));
+    let expected =
+        words(expected.into_iter().flatten().map(|c| (text(&c[0]), text(&c[1]), text(&c[2]))));
     if found != expected {
         let missing: Vec<_> = expected.difference(&found).collect();
         let extra: Vec<_> = found.difference(&expected).collect();
@@ -194,10 +206,14 @@ fn answers_are_those_of_a_kube_apiserver() {
     let recorded: Value = api_json::from_str(include_str!("recorded.json")).unwrap();
     let mut failures = Vec::new();
     for case in recorded["cases"].as_array().unwrap() {
-        let id = format!("{} {}", case["base"].as_str().unwrap(), json!([case["old"], case["set"], case["update"]]));
-        let excused = DIFFERENT
-            .iter()
-            .any(|(base, changes, _)| case["base"] == *base && case["set"].to_string().as_str() == *changes);
+        let id = format!(
+            "{} {}",
+            case["base"].as_str().unwrap(),
+            json!([case["old"], case["set"], case["update"]])
+        );
+        let excused = DIFFERENT.iter().any(|(base, changes, _)| {
+            case["base"] == *base && case["set"].to_string().as_str() == *changes
+        });
         match replay(&recorded["bases"], case) {
             Ok(()) if excused => failures.push(format!("{id}: is the same by now")),
             Err(why) if !excused => failures.push(format!("{id}: {why}")),

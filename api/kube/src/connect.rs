@@ -48,7 +48,15 @@ pub struct Options {
 impl Options {
     /// Addresses, and certificates as PEM.
     pub fn new(endpoints: Vec<String>, ca_pem: String, cert_pem: String, key_pem: String) -> Self {
-        Self { endpoints, ca_pem, cert_pem, key_pem, token: None, user_agent: None, routing: Routing::default() }
+        Self {
+            endpoints,
+            ca_pem,
+            cert_pem,
+            key_pem,
+            token: None,
+            user_agent: None,
+            routing: Routing::default(),
+        }
     }
 
     /// Addresses, the authority as PEM, and a bearer token.
@@ -74,7 +82,13 @@ impl Connection {
             tokio::time::sleep(PROBE_INTERVAL).await;
             let mut probe = Request::new(Full::default());
             *probe.uri_mut() = Uri::from_static("https://trireme/readyz");
-            if self.sender.clone().send_request(probe).await.is_ok_and(|answer| answer.status().is_server_error()) {
+            if self
+                .sender
+                .clone()
+                .send_request(probe)
+                .await
+                .is_ok_and(|answer| answer.status().is_server_error())
+            {
                 self.is_unready.send_replace(true);
                 return;
             }
@@ -84,7 +98,8 @@ impl Connection {
 
 pub(super) fn tls(options: &Options) -> Result<Arc<ClientConfig>, Error> {
     let bad = |error: &dyn std::fmt::Display| Error::Malformed(format!("certificates: {error}"));
-    let certificates = |pem: &str| CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
+    let certificates =
+        |pem: &str| CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
     let mut roots = RootCertStore::empty();
     for certificate in certificates(&options.ca_pem).map_err(|error| bad(&error))? {
         roots.add(certificate).map_err(|error| bad(&error))?;
@@ -94,7 +109,8 @@ pub(super) fn tls(options: &Options) -> Result<Arc<ClientConfig>, Error> {
         builder.with_no_client_auth()
     } else {
         let chain = certificates(&options.cert_pem).map_err(|error| bad(&error))?;
-        let key = PrivateKeyDer::from_pem_slice(options.key_pem.as_bytes()).map_err(|error| bad(&error))?;
+        let key = PrivateKeyDer::from_pem_slice(options.key_pem.as_bytes())
+            .map_err(|error| bad(&error))?;
         builder.with_client_auth_cert(chain, key).map_err(|error| bad(&error))?
     };
     config.alpn_protocols = vec![b"h2".to_vec()];
@@ -138,7 +154,11 @@ pub(super) async fn connect(endpoint: &str, dialer: &Dialer) -> Result<Arc<Conne
 }
 
 /// Runs for as long as the [`Connection`] or one of its watches exists. A watch outlives it after a renewal.
-async fn mark_when_dead(endpoint: String, mut dead: watch::Receiver<Vec<String>>, is_unready: watch::Sender<bool>) {
+async fn mark_when_dead(
+    endpoint: String,
+    mut dead: watch::Receiver<Vec<String>>,
+    is_unready: watch::Sender<bool>,
+) {
     loop {
         tokio::select! {
             () = is_unready.closed() => return,

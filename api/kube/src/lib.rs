@@ -81,8 +81,10 @@ impl Client {
     pub fn new(options: Options) -> Result<Self, Error> {
         let tls = connect::tls(&options)?;
         // Clients begin at different masters, so that they share the load.
-        let first = options.cert_pem.bytes().map(usize::from).sum::<usize>() % options.endpoints.len().max(1);
-        let dialer = Dialer { tls, routing: options.routing, dead: watch_channel::Sender::default() };
+        let first = options.cert_pem.bytes().map(usize::from).sum::<usize>()
+            % options.endpoints.len().max(1);
+        let dialer =
+            Dialer { tls, routing: options.routing, dead: watch_channel::Sender::default() };
         let inner = Inner {
             observer: OnceLock::new(),
             lineage: OnceLock::new(),
@@ -105,7 +107,9 @@ impl Client {
 
     /// Keeps this client and its clones to one cluster, by the rules of [`lineage`]. Call it before the first request.
     pub fn follow_lineage(&self, known: KnownClusters, save: SaveClusters) {
-        self.inner.lineage.get_or_init(|| Arc::new(LineageCheck::new(known, save, self.inner.cluster_changes.clone())));
+        self.inner.lineage.get_or_init(|| {
+            Arc::new(LineageCheck::new(known, save, self.inner.cluster_changes.clone()))
+        });
     }
 
     fn cluster_changes(&self) -> u64 {
@@ -239,12 +243,16 @@ impl Client {
                 lineage.verify(endpoint, &dialer).await?;
             }
             Arc::make_mut(&mut dialer.tls).alpn_protocols = vec![b"http/1.1".to_vec()];
-            let request =
-                Request::get(path).header("host", endpoint).header("connection", "Upgrade").header("upgrade", protocol);
+            let request = Request::get(path)
+                .header("host", endpoint)
+                .header("connection", "Upgrade")
+                .header("upgrade", protocol);
             let request = request.body(()).map_err(|error| Error::Malformed(error.to_string()))?;
             let answer = http1::send(dialer.dial(endpoint).await?, request);
-            let response =
-                tokio::time::timeout(ANSWER_LIMIT, answer).await.map_err(Error::broken)?.map_err(Error::broken)?;
+            let response = tokio::time::timeout(ANSWER_LIMIT, answer)
+                .await
+                .map_err(Error::broken)?
+                .map_err(Error::broken)?;
             if response.status() != StatusCode::SWITCHING_PROTOCOLS {
                 return Err(refusal(response).await);
             }
@@ -252,12 +260,24 @@ impl Client {
         })
     }
 
-    async fn call(&self, method: Method, path: &str, kind: &str, body: Bytes) -> Result<Value, Error> {
+    async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        kind: &str,
+        body: Bytes,
+    ) -> Result<Value, Error> {
         let body = self.call_for_bytes(method, path, kind, body).await?;
         api_json::from_slice(&body).map_err(|error| Error::Malformed(error.to_string()))
     }
 
-    async fn call_for_bytes(&self, method: Method, path: &str, kind: &str, body: Bytes) -> Result<Bytes, Error> {
+    async fn call_for_bytes(
+        &self,
+        method: Method,
+        path: &str,
+        kind: &str,
+        body: Bytes,
+    ) -> Result<Bytes, Error> {
         let answer = async {
             let (response, _) = self.exchange(method, path, kind, body).await?;
             if !response.status().is_success() {
@@ -288,8 +308,12 @@ impl Client {
                     tokio::time::sleep(PAUSE).await;
                 }
                 let begun = Instant::now();
-                let tell =
-                    |status| self.inner.observer.get().map_or((), |it| it(method.as_str(), status, begun.elapsed()));
+                let tell = |status| {
+                    self.inner
+                        .observer
+                        .get()
+                        .map_or((), |it| it(method.as_str(), status, begun.elapsed()))
+                };
                 let connection = match self.connection(attempt >= ATTEMPTS / 2).await {
                     Ok(connection) => connection,
                     Err(error) => {
@@ -300,7 +324,8 @@ impl Client {
                 };
                 let mut request = Request::builder();
                 if let Some(token) = &self.inner.token {
-                    request = request.header(http::header::AUTHORIZATION, format!("Bearer {token}"));
+                    request =
+                        request.header(http::header::AUTHORIZATION, format!("Bearer {token}"));
                 }
                 if let Some(agent) = self.inner.user_agent {
                     request = request.header(http::header::USER_AGENT, agent);
@@ -324,7 +349,10 @@ impl Client {
                 tell(answer.as_ref().ok().map(|response| response.status().as_u16()));
                 match answer {
                     // A master that is stopping, or has no quorum, says so; another one will do.
-                    Ok(response) if response.status() == StatusCode::SERVICE_UNAVAILABLE && attempt + 1 < ATTEMPTS => {
+                    Ok(response)
+                        if response.status() == StatusCode::SERVICE_UNAVAILABLE
+                            && attempt + 1 < ATTEMPTS =>
+                    {
                         self.leave(&connection).await;
                     }
                     Ok(response) => return Ok((response, connection)),
@@ -381,7 +409,11 @@ impl Client {
     /// the way round. An unready master is left by the next call of [`Client::connection`].
     async fn leave(&self, failed: &Arc<Connection>) {
         let mut connection = self.inner.connection.lock().await;
-        if connection.0.take_if(|current| Arc::ptr_eq(current, failed) && !*failed.is_unready.borrow()).is_some() {
+        if connection
+            .0
+            .take_if(|current| Arc::ptr_eq(current, failed) && !*failed.is_unready.borrow())
+            .is_some()
+        {
             connection.1 += 1;
         }
     }

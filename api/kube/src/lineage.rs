@@ -61,7 +61,9 @@ impl KnownClusters {
             None if master.ready => ClusterChoice::Adopt,
             None => ClusterChoice::Use,
             Some(own) if own == id => ClusterChoice::Use,
-            Some(_) if self.ancestors.contains(id) || self.left.contains(id) => ClusterChoice::Refuse,
+            Some(_) if self.ancestors.contains(id) || self.left.contains(id) => {
+                ClusterChoice::Refuse
+            }
             Some(_) if master.ready && outage >= OUTAGE_MIN => ClusterChoice::Adopt,
             Some(_) => ClusterChoice::Stay,
         }
@@ -78,7 +80,11 @@ impl KnownClusters {
 
     /// The node's cluster, as news for another.
     pub(crate) fn report(&self) -> LineageReport {
-        LineageReport { id: self.own.clone(), ancestors: self.ancestors.clone(), ..LineageReport::default() }
+        LineageReport {
+            id: self.own.clone(),
+            ancestors: self.ancestors.clone(),
+            ..LineageReport::default()
+        }
     }
 }
 
@@ -90,7 +96,12 @@ mod tests {
     /// Each letter is an id: the cluster's, then those of its ancestors. `a`, `e` and `f` began empty.
     fn master(letters: &str, ready: bool) -> LineageReport {
         let mut ids = letters.chars().map(String::from);
-        LineageReport { id: ids.next(), ancestors: ids.collect(), founded: ["a", "e", "f"].contains(&letters), ready }
+        LineageReport {
+            id: ids.next(),
+            ancestors: ids.collect(),
+            founded: ["a", "e", "f"].contains(&letters),
+            ready,
+        }
     }
 
     #[test]
@@ -116,11 +127,22 @@ mod tests {
             ("the data of a restored cluster is back", &["a", "ba", "e"], "ba", true, 10, Adopt),
             ("the empty cluster was meant after all", &["ba", "e", "ba"], "e", true, 10, Adopt),
             ("the old masters after an empty start", &["a", "ba", "e"], "a", true, 99, Refuse),
-            ("the data is back after a restore without lineage", &["a", "e", "x"], "a", true, 99, Refuse),
+            (
+                "the data is back after a restore without lineage",
+                &["a", "e", "x"],
+                "a",
+                true,
+                99,
+                Refuse,
+            ),
         ] {
             let mut known = KnownClusters::default();
             served.iter().for_each(|letters| known.adopt(&master(letters, true)));
-            assert_eq!(known.choose(&master(met, ready), Duration::from_secs(outage_s)), expected, "{what}");
+            assert_eq!(
+                known.choose(&master(met, ready), Duration::from_secs(outage_s)),
+                expected,
+                "{what}"
+            );
         }
     }
 }

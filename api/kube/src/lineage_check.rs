@@ -35,7 +35,11 @@ pub(crate) struct LineageCheck {
 }
 
 impl LineageCheck {
-    pub(crate) fn new(known: KnownClusters, save: SaveClusters, changes: watch::Sender<u64>) -> Self {
+    pub(crate) fn new(
+        known: KnownClusters,
+        save: SaveClusters,
+        changes: watch::Sender<u64>,
+    ) -> Self {
         Self { known: Mutex::new(known), save, searching_since: Mutex::default(), changes }
     }
 
@@ -56,7 +60,10 @@ impl LineageCheck {
         let mut choice = self.choose(&master, Duration::ZERO);
         if choice == ClusterChoice::Stay && master.ready {
             if let Some(own) = self.find_own(all, dialer).await {
-                tracing::warn!(endpoint, "this master belongs to another cluster; the node stays with its own");
+                tracing::warn!(
+                    endpoint,
+                    "this master belongs to another cluster; the node stays with its own"
+                );
                 *self.searching_since.lock() = None;
                 tell(&own, &master).await;
                 return Ok(own);
@@ -124,7 +131,11 @@ impl LineageCheck {
     async fn adopt(&self, master: &LineageReport) {
         let mut known = self.known.lock().clone();
         if let Some(left) = &known.own {
-            tracing::warn!(left, joined = master.id, "this node changes cluster, because its own does not answer");
+            tracing::warn!(
+                left,
+                joined = master.id,
+                "this node changes cluster, because its own does not answer"
+            );
             self.changes.send_modify(|count| *count += 1);
         }
         known.adopt(master);
@@ -139,7 +150,10 @@ impl LineageCheck {
     async fn recheck(self: Arc<Self>, connection: Weak<Connection>) {
         loop {
             sleep(RECHECK_INTERVAL).await;
-            let Some(connection) = connection.upgrade().filter(|open| !open.sender.is_closed()) else { return };
+            let Some(connection) = connection.upgrade().filter(|open| !open.sender.is_closed())
+            else {
+                return;
+            };
             let Ok(Some(master)) = fetch(&connection).await else { continue };
             if self.choose(&master, Duration::ZERO) != ClusterChoice::Use {
                 connection.is_unready.send_replace(true);
@@ -159,7 +173,9 @@ fn other_cluster(endpoint: &str) -> Error {
 /// The master's report; `None` from an earlier release or a kube-apiserver, which refuse the path.
 async fn fetch(connection: &Connection) -> Result<Option<LineageReport>, Error> {
     match send(connection, Method::GET, Bytes::new()).await? {
-        (StatusCode::OK, body) => api_json::from_slice(&body).map_err(|error| Error::Malformed(error.to_string())),
+        (StatusCode::OK, body) => {
+            api_json::from_slice(&body).map_err(|error| Error::Malformed(error.to_string()))
+        }
         (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND, _) => Ok(None),
         _ => Err(Error::unready()),
     }
@@ -173,7 +189,11 @@ async fn tell(connection: &Connection, other: &LineageReport) {
     }
 }
 
-async fn send(connection: &Connection, method: Method, body: Bytes) -> Result<(StatusCode, Bytes), Error> {
+async fn send(
+    connection: &Connection,
+    method: Method,
+    body: Bytes,
+) -> Result<(StatusCode, Bytes), Error> {
     let request = Request::builder().method(method).uri(format!("https://trireme{PATH}"));
     let request = request.body(Full::new(body)).map_err(Error::broken)?;
     let answer = async {

@@ -39,7 +39,13 @@ impl Reflector {
     /// Follows the collection at `path`, which may have selectors in its query.
     pub fn new(client: &Client, path: impl Into<String>) -> Self {
         let (sender, changes) = mpsc::channel(BUFFER);
-        let cursor = Cursor { client: client.clone(), path: path.into(), version: None, cluster_changes: 0, sender };
+        let cursor = Cursor {
+            client: client.clone(),
+            path: path.into(),
+            version: None,
+            cluster_changes: 0,
+            sender,
+        };
         Self { changes, task: tokio::spawn(cursor.run()) }
     }
 
@@ -118,7 +124,9 @@ impl Cursor {
         let first = self.path_with(&format!("limit={PAGE_SIZE}"));
         let mut page = self.client.get(&first).await?;
         let mut items = items_of(&page);
-        while let Some(token) = page["metadata"]["continue"].as_str().filter(|token| !token.is_empty()) {
+        while let Some(token) =
+            page["metadata"]["continue"].as_str().filter(|token| !token.is_empty())
+        {
             let next = format!("{first}&continue={}", utf8_percent_encode(token, NON_ALPHANUMERIC));
             page = match self.client.get(&next).await {
                 // The list's revision is compacted. That could happen to every attempt in pages.
@@ -144,7 +152,8 @@ impl Cursor {
             let _ = self.sender.send(Change::Replaced(items)).await;
         }
         let version = self.version.as_deref().unwrap_or_default();
-        let path = self.path_with(&format!("watch=true&allowWatchBookmarks=true&resourceVersion={version}"));
+        let path = self
+            .path_with(&format!("watch=true&allowWatchBookmarks=true&resourceVersion={version}"));
         let mut watch = self.client.watch(&path).await?;
         if self.forget_other_cluster() {
             return Ok(());

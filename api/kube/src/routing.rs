@@ -29,7 +29,8 @@ impl Routing {
     /// # Errors
     /// When the address or the proxy's URL is invalid.
     pub fn route(&self, endpoint: &str, config: Arc<ClientConfig>) -> Result<Route, Error> {
-        let server = endpoint.parse::<Address>().map_err(|error| Error::Malformed(error.to_string()))?;
+        let server =
+            endpoint.parse::<Address>().map_err(|error| Error::Malformed(error.to_string()))?;
         let server_name = self.server_name.as_ref().unwrap_or(&server.host).clone();
         let mut route = Route::direct(server, None);
         route.tls = Some(Tls { config: config.clone(), server_name });
@@ -37,7 +38,9 @@ impl Routing {
         let proxy = self.proxy_url.as_deref().map(str::parse).transpose();
         Ok(match proxy.map_err(|error| Error::Malformed(format!("proxy-url: {error}")))? {
             Some(proxy) => route.through(proxy, &config),
-            None if self.uses_environment_proxy => route.or_through(&ProxyRules::from_environment()),
+            None if self.uses_environment_proxy => {
+                route.or_through(&ProxyRules::from_environment())
+            }
             None => route,
         })
     }

@@ -38,7 +38,9 @@ impl Watch {
                 let line = self.pending.split_to(self.searched + found);
                 self.pending.advance(1);
                 self.searched = 0;
-                return api_json::from_slice(&line).map(Some).map_err(|error| Error::Malformed(error.to_string()));
+                return api_json::from_slice(&line)
+                    .map(Some)
+                    .map_err(|error| Error::Malformed(error.to_string()));
             }
             self.searched = self.pending.len();
             let frame = tokio::select! {

@@ -44,7 +44,9 @@ impl Master {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let key = own.signing_key.serialize_der().try_into().unwrap();
-        let tls = ServerConfig::builder().with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key);
+        let tls = ServerConfig::builder()
+            .with_no_client_auth()
+            .with_single_cert(vec![own.cert.der().clone()], key);
         let acceptor = TlsAcceptor::from(Arc::new(tls.unwrap()));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -58,7 +60,9 @@ impl Master {
         task.spawn(async move {
             let mut connections = JoinSet::new();
             loop {
-                let Ok(stream) = acceptor.accept(listener.accept().await.unwrap().0).await else { continue };
+                let Ok(stream) = acceptor.accept(listener.accept().await.unwrap().0).await else {
+                    continue;
+                };
                 let builder = http2::Builder::new(TokioExecutor::new());
                 connections.spawn(builder.serve_connection(TokioIo::new(stream), service.clone()));
             }
@@ -68,7 +72,8 @@ impl Master {
 
     /// Asserts the path of the next request, and begins its answer.
     async fn answer(&mut self, expected: &str, code: u16) -> Body {
-        let (path, reply) = tokio::time::timeout(PATIENCE, self.calls.recv()).await.expect(expected).unwrap();
+        let (path, reply) =
+            tokio::time::timeout(PATIENCE, self.calls.recv()).await.expect(expected).unwrap();
         assert_eq!(path, expected);
         let (chunks, body) = mpsc::unbounded_channel();
         let response = Response::builder().status(code).body(StreamBody::new(body.into())).unwrap();
@@ -90,7 +95,11 @@ impl Master {
     }
 
     async fn watch(&mut self, version: &str, code: u16) -> Body {
-        self.answer(&format!("{PODS}?watch=true&allowWatchBookmarks=true&resourceVersion={version}"), code).await
+        self.answer(
+            &format!("{PODS}?watch=true&allowWatchBookmarks=true&resourceVersion={version}"),
+            code,
+        )
+        .await
     }
 }
 
@@ -140,12 +149,17 @@ async fn events_follow_the_list_however_they_are_framed() {
     let mut reflector = listed(&client(&[&master]), &mut master).await;
     let watch = master.watch("5", 200).await;
     let events = [("ADDED", "6"), ("MODIFIED", "7"), ("DELETED", "8")];
-    let text =
-        events.map(|(kind, version)| format!("{}\n", json!({"type": kind, "object": pod("b", version)}))).concat();
+    let text = events
+        .map(|(kind, version)| format!("{}\n", json!({"type": kind, "object": pod("b", version)})))
+        .concat();
     let (head, rest) = text.split_at(10);
     watch.send(head);
     watch.send(rest);
-    for expected in [Change::Applied(pod("b", "6")), Change::Applied(pod("b", "7")), Change::Deleted(pod("b", "8"))] {
+    for expected in [
+        Change::Applied(pod("b", "6")),
+        Change::Applied(pod("b", "7")),
+        Change::Deleted(pod("b", "8")),
+    ] {
         assert_eq!(next(&mut reflector).await, expected);
     }
 }
@@ -155,8 +169,13 @@ async fn a_watch_keeps_the_selector_of_its_list() {
     let mut master = Master::start().await;
     let path = format!("{PODS}?fieldSelector=spec.nodeName%3Dn");
     let _reflector = Reflector::new(&client(&[&master]), &path);
-    master.answer(&format!("{path}&limit=500"), 200).await.send(r#"{"metadata": {"resourceVersion": "5"}}"#);
-    master.answer(&format!("{path}&watch=true&allowWatchBookmarks=true&resourceVersion=5"), 200).await;
+    master
+        .answer(&format!("{path}&limit=500"), 200)
+        .await
+        .send(r#"{"metadata": {"resourceVersion": "5"}}"#);
+    master
+        .answer(&format!("{path}&watch=true&allowWatchBookmarks=true&resourceVersion=5"), 200)
+        .await;
 }
 
 #[tokio::test]
@@ -212,7 +231,10 @@ async fn a_busy_master_is_watched_again_and_one_that_is_behind_is_listed() {
     let _reflector = listed(&client(&[&master]), &mut master).await;
     master.watch("5", 429).await;
     master.watch("5", 200).await.event("ERROR", json!({"kind": "Status", "code": 503}));
-    master.watch("5", 504).await.send(r#"{"reason": "Timeout", "message": "Too large resource version"}"#);
+    master
+        .watch("5", 504)
+        .await
+        .send(r#"{"reason": "Timeout", "message": "Too large resource version"}"#);
     master.list("4", &[]).await;
     master.watch("4", 200).await;
 }
@@ -270,7 +292,10 @@ async fn requests_and_watches_leave_an_unready_master() {
     };
     let (list, ()) = tokio::join!(client.get(PODS), masters);
     assert_eq!(list.unwrap()["metadata"]["resourceVersion"], "7");
-    tokio::time::timeout(PATIENCE, watch.unwrap().next()).await.expect("the watch ends").unwrap_err();
+    tokio::time::timeout(PATIENCE, watch.unwrap().next())
+        .await
+        .expect("the watch ends")
+        .unwrap_err();
 }
 
 #[tokio::test]
@@ -291,7 +316,11 @@ async fn requests_that_fail_together_advance_by_one_master() {
 /// The client of a node of the cluster `b`, which was restored from `a`.
 fn node_client(masters: &[&Master]) -> Client {
     let client = client(masters);
-    let known = KnownClusters { own: Some("b".to_owned()), ancestors: vec!["a".to_owned()], ..Default::default() };
+    let known = KnownClusters {
+        own: Some("b".to_owned()),
+        ancestors: vec!["a".to_owned()],
+        ..Default::default()
+    };
     client.follow_lineage(known, Arc::new(|_| {}));
     client
 }

@@ -67,10 +67,18 @@ impl Cluster {
     /// What a credential plugin with `provideClusterInfo` is told.
     pub fn exec_info(&self) -> Result<Value, Error> {
         let all = self.flatten()?;
-        let names =
-            ["server", "tls-server-name", "insecure-skip-tls-verify", "proxy-url", "certificate-authority-data"];
-        let mut info: Value = names.into_iter().filter_map(|name| Some((name, all.get(name)?.clone()))).collect();
-        if let Some(entry) = items(&all["extensions"]).find(|it| it["name"] == "client.authentication.k8s.io/exec") {
+        let names = [
+            "server",
+            "tls-server-name",
+            "insecure-skip-tls-verify",
+            "proxy-url",
+            "certificate-authority-data",
+        ];
+        let mut info: Value =
+            names.into_iter().filter_map(|name| Some((name, all.get(name)?.clone()))).collect();
+        if let Some(entry) =
+            items(&all["extensions"]).find(|it| it["name"] == "client.authentication.k8s.io/exec")
+        {
             info["config"] = entry["extension"].clone();
         }
         Ok(info)
@@ -79,7 +87,10 @@ impl Cluster {
 
 /// The `host:port` of an https URL without a path.
 pub fn endpoint(url: &str) -> Result<String, Error> {
-    let address = url.strip_prefix("https://").ok_or_else(|| Error::NotHttps(url.to_owned()))?.trim_end_matches('/');
+    let address = url
+        .strip_prefix("https://")
+        .ok_or_else(|| Error::NotHttps(url.to_owned()))?
+        .trim_end_matches('/');
     if address.contains('/') {
         return Err(Error::ServerPath(url.to_owned()));
     }
@@ -122,7 +133,8 @@ impl User {
             client_certificate: Content::new(kubeconfig, fields, "client-certificate"),
             client_key: Content::new(kubeconfig, fields, "client-key"),
             token: optional_text(&fields["token"]),
-            token_file: optional_text(&fields["tokenFile"]).map(|name| kubeconfig.with_file_name(name)),
+            token_file: optional_text(&fields["tokenFile"])
+                .map(|name| kubeconfig.with_file_name(name)),
             username: text(&fields["username"]),
             password: text(&fields["password"]),
             exec: fields["exec"].is_object().then(|| Exec::new(kubeconfig, &fields["exec"])),

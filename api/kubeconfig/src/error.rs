@@ -18,7 +18,9 @@ pub enum Error {
     Base64 { field: &'static str, reason: base64::DecodeError },
     #[error("server {0:?} must begin with https://")]
     NotHttps(String),
-    #[error("server {0:?} has a path, as in a kubeconfig of a past state; only a host and a port are supported")]
+    #[error(
+        "server {0:?} has a path, as in a kubeconfig of a past state; only a host and a port are supported"
+    )]
     ServerPath(String),
     #[error("the credential plugin printed invalid JSON: {0}")]
     PluginOutput(String),

@@ -39,20 +39,24 @@ impl Exec {
             may_use_terminal: fields["interactiveMode"] != "Never",
             provide_cluster_info: fields["provideClusterInfo"].as_bool().unwrap_or(false),
             args: items(&fields["args"]).map(text).collect(),
-            env: items(&fields["env"]).map(|variable| (text(&variable["name"]), text(&variable["value"]))).collect(),
+            env: items(&fields["env"])
+                .map(|variable| (text(&variable["name"]), text(&variable["value"])))
+                .collect(),
         }
     }
 
     /// The process to run, with its output piped. `cluster_info` comes from `Cluster::exec_info`.
     pub fn command(&self, cluster_info: &Value, has_terminal: bool) -> Command {
         let is_interactive = has_terminal && self.may_use_terminal;
-        let mut request =
-            json!({"apiVersion": self.api_version, "kind": "ExecCredential", "spec": {"interactive": is_interactive}});
+        let mut request = json!({"apiVersion": self.api_version, "kind": "ExecCredential", "spec": {"interactive": is_interactive}});
         if self.provide_cluster_info {
             request["spec"]["cluster"] = cluster_info.clone();
         }
         let mut command = Command::new(&self.program);
-        command.args(&self.args).envs(self.env.clone()).env("KUBERNETES_EXEC_INFO", request.to_string());
+        command
+            .args(&self.args)
+            .envs(self.env.clone())
+            .env("KUBERNETES_EXEC_INFO", request.to_string());
         command.stdin(if is_interactive { Stdio::inherit() } else { Stdio::null() });
         command.stdout(Stdio::piped()).stderr(Stdio::inherit());
         command
@@ -77,7 +81,8 @@ pub struct ExecCredential {
 impl ExecCredential {
     /// Parses a plugin's output.
     pub fn parse(output: &[u8]) -> Result<Self, Error> {
-        let credential: Value = api_json::from_slice(output).map_err(|error| Error::PluginOutput(error.to_string()))?;
+        let credential: Value =
+            api_json::from_slice(output).map_err(|error| Error::PluginOutput(error.to_string()))?;
         let status = &credential["status"];
         Ok(Self {
             api_version: text(&credential["apiVersion"]),

@@ -25,8 +25,12 @@ pub struct Kubeconfig {
 
 impl Kubeconfig {
     /// Reads a file, or several separated by `:`. Missing files are skipped, unless all are missing.
-    pub fn read<E: ToString>(list: &Path, parse: impl Fn(&[u8]) -> Result<Value, E>) -> Result<Self, Error> {
-        let mut paths: Vec<PathBuf> = std::env::split_paths(list).filter(|path| path.exists()).collect();
+    pub fn read<E: ToString>(
+        list: &Path,
+        parse: impl Fn(&[u8]) -> Result<Value, E>,
+    ) -> Result<Self, Error> {
+        let mut paths: Vec<PathBuf> =
+            std::env::split_paths(list).filter(|path| path.exists()).collect();
         if paths.is_empty() || list.exists() {
             paths = vec![list.to_owned()];
         }
@@ -64,7 +68,9 @@ impl Kubeconfig {
 
     /// All clusters, with their names.
     pub fn clusters(&self) -> Vec<(String, Cluster)> {
-        self.entries("cluster").map(|(name, path, fields)| (name, Cluster::new(path, fields))).collect()
+        self.entries("cluster")
+            .map(|(name, path, fields)| (name, Cluster::new(path, fields)))
+            .collect()
     }
 
     /// All users, with their names.
@@ -81,7 +87,8 @@ impl Kubeconfig {
 
     fn entries(&self, kind: &'static str) -> impl Iterator<Item = (String, &Path, &Value)> {
         self.files.iter().flat_map(move |(path, document)| {
-            items(&document[format!("{kind}s")]).map(move |entry| (text(&entry["name"]), path.as_path(), &entry[kind]))
+            items(&document[format!("{kind}s")])
+                .map(move |entry| (text(&entry["name"]), path.as_path(), &entry[kind]))
         })
     }
 }

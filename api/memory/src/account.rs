@@ -25,7 +25,9 @@ pub enum NoRoom {
     #[error("this master has no memory free for the request; try again later")]
     Busy,
     /// The request needs more than [`Account::request_bytes_max`].
-    #[error("the request needs more memory than this master gives to one; use a lower limit or a smaller object")]
+    #[error(
+        "the request needs more memory than this master gives to one; use a lower limit or a smaller object"
+    )]
     TooLarge,
 }
 
@@ -104,7 +106,11 @@ impl Account {
     /// Reserves for something that a request can do without, while half of the pool is free.
     pub fn try_reserve_spare(&self, stage: Stage, bytes: usize) -> Option<Reservation> {
         let pool = self.pool();
-        if pool.used_bytes() + bytes < pool.capacity_bytes() / 2 { self.try_reserve(stage, bytes) } else { None }
+        if pool.used_bytes() + bytes < pool.capacity_bytes() / 2 {
+            self.try_reserve(stage, bytes)
+        } else {
+            None
+        }
     }
 
     fn refuse(&self) -> NoRoom {
@@ -116,7 +122,12 @@ impl Account {
     ///
     /// # Errors
     /// When no room came free.
-    pub async fn reserve(&self, stage: Stage, bytes: usize, deadline: Instant) -> Result<Reservation, NoRoom> {
+    pub async fn reserve(
+        &self,
+        stage: Stage,
+        bytes: usize,
+        deadline: Instant,
+    ) -> Result<Reservation, NoRoom> {
         if let Some(reservation) = self.try_reserve(stage, bytes) {
             return Ok(reservation);
         }
@@ -180,7 +191,8 @@ impl Reservation {
         let before = connection.pool.usage[self.stage].fetch_add(change, SeqCst);
 
         // Small releases add up first: a busy client must not pay for a scan of another's waiters with each request.
-        if before.wrapping_add(change).div_ceil(SMALL_BYTES_MAX) < before.div_ceil(SMALL_BYTES_MAX) {
+        if before.wrapping_add(change).div_ceil(SMALL_BYTES_MAX) < before.div_ceil(SMALL_BYTES_MAX)
+        {
             connection.pool.grant();
         }
     }
@@ -191,7 +203,8 @@ impl Reservation {
     /// When there is no room. The size is then unchanged.
     pub fn try_grow_to(&mut self, bytes: usize) -> Result<(), NoRoom> {
         let held = || self.account.connection.usage.of(self.stage) + bytes - self.bytes;
-        if !self.account.admits(self.stage, self.bytes, bytes) && held() > self.account.equal_part() {
+        if !self.account.admits(self.stage, self.bytes, bytes) && held() > self.account.equal_part()
+        {
             return Err(self.account.refuse());
         }
         self.resize(bytes.max(self.bytes));
@@ -203,7 +216,11 @@ impl Reservation {
     ///
     /// # Errors
     /// When no room came free.
-    pub async fn add_made<T>(&mut self, deadline: Instant, make: impl Fn() -> (T, usize)) -> Result<T, NoRoom> {
+    pub async fn add_made<T>(
+        &mut self,
+        deadline: Instant,
+        make: impl Fn() -> (T, usize),
+    ) -> Result<T, NoRoom> {
         let bytes = {
             let (value, bytes) = make();
             if self.bytes > 0 || self.account.admits(self.stage, 0, bytes) {

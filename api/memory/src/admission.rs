@@ -32,7 +32,10 @@ impl Account {
     /// What a connection may always hold of data that cannot wait: an equal part of a quarter of the pool, up to a modest size.
     pub(crate) fn equal_part(&self) -> usize {
         let connections = self.pool().connections.lock().len();
-        (self.pool().nominal_bytes() / 4).checked_div(connections).unwrap_or(0).min(Stage::Data.modest_bytes_max())
+        (self.pool().nominal_bytes() / 4)
+            .checked_div(connections)
+            .unwrap_or(0)
+            .min(Stage::Data.modest_bytes_max())
     }
 
     /// The share and the reserves. An estimate gets no minimum, because it can turn out much larger.
@@ -56,7 +59,10 @@ impl Account {
         }
         // This reserve closes in an overdrawn pool, because a chunk can turn out too large to count in it.
         let is_modest = own + to <= stage.modest_bytes_max();
-        if is_modest && held(&pool.modest_usage) < capacity.min(TENANT_BYTES_MAX) / 16 && of_all < capacity / 8 * 9 {
+        if is_modest
+            && held(&pool.modest_usage) < capacity.min(TENANT_BYTES_MAX) / 16
+            && of_all < capacity / 8 * 9
+        {
             return true;
         }
 

@@ -23,7 +23,11 @@ impl Reservation {
     ///
     /// # Errors
     /// See [`BodyError`].
-    pub async fn read_body<B>(&mut self, mut body: B, bytes_max: usize) -> Result<Bytes, BodyError<B::Error>>
+    pub async fn read_body<B>(
+        &mut self,
+        mut body: B,
+        bytes_max: usize,
+    ) -> Result<Bytes, BodyError<B::Error>>
     where
         B: Body<Data = Bytes> + Unpin,
     {

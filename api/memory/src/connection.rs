@@ -66,7 +66,9 @@ impl Connection {
 
     /// The client's user and address, as far as they are known.
     pub(crate) fn client(&self) -> String {
-        let address = self.address.map_or_else(|| "a local socket".to_owned(), |it| it.to_canonical().to_string());
+        let address = self
+            .address
+            .map_or_else(|| "a local socket".to_owned(), |it| it.to_canonical().to_string());
         match self.user.lock().as_str() {
             "" => address,
             user => format!("{user} at {address}"),
@@ -74,7 +76,11 @@ impl Connection {
     }
 
     pub(crate) fn add_response(&self) -> Arc<Mutex<Progress>> {
-        let progress = Arc::new(Mutex::new(Progress { unread_pieces: 0, read_at: Instant::now(), busy_since: None }));
+        let progress = Arc::new(Mutex::new(Progress {
+            unread_pieces: 0,
+            read_at: Instant::now(),
+            busy_since: None,
+        }));
         let mut responses = self.responses.lock();
         // Cleaning only before the list would grow costs a constant for each insertion.
         if responses.len() == responses.capacity() {
@@ -95,7 +101,11 @@ impl Connection {
 
     /// When its oldest response began that still has more to send.
     pub(crate) fn busy_since(&self) -> Option<Instant> {
-        self.responses.lock().iter().filter_map(|response| response.upgrade()?.lock().busy_since).min()
+        self.responses
+            .lock()
+            .iter()
+            .filter_map(|response| response.upgrade()?.lock().busy_since)
+            .min()
     }
 }
 

@@ -95,7 +95,11 @@ impl<B: Body<Data = Bytes> + Unpin> Delivery<B> {
                 if !self.waits_for_room || self.work.is_some() || self.body.is_end_stream() {
                     return Poll::Ready(self.work.take());
                 }
-                let bytes = self.body.size_hint().exact().map_or(self.expected_bytes, |bytes| bytes as usize);
+                let bytes = self
+                    .body
+                    .size_hint()
+                    .exact()
+                    .map_or(self.expected_bytes, |bytes| bytes as usize);
                 if self.account.fits(Stage::Work, 0, bytes) {
                     return Poll::Ready(None);
                 }
@@ -105,7 +109,8 @@ impl<B: Body<Data = Bytes> + Unpin> Delivery<B> {
         let room = ready!(waiting.poll_unpin(context));
         self.waiting = None;
         // Chunks that were granted together with this one may have turned out larger.
-        let room = room.ok().filter(|room| self.account.fits(Stage::Work, room.bytes(), room.bytes()));
+        let room =
+            room.ok().filter(|room| self.account.fits(Stage::Work, room.bytes(), room.bytes()));
         if room.is_none() {
             context.waker().wake_by_ref();
             return Poll::Pending;
@@ -118,7 +123,10 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Delivery<B> {
     type Data = Bytes;
     type Error = B::Error;
 
-    fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let this = self.get_mut();
         if this.rest.is_none() {
             let room = ready!(this.poll_room(context));
@@ -133,7 +141,8 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Delivery<B> {
                 Some(Ok(frame)) if frame.is_data() => frame.into_data().unwrap_or_default(),
                 other => return Poll::Ready(other),
             };
-            this.expected_bytes = (chunk.len() * CHUNK_GROWTH).clamp(UNCOUNTED_BYTES_MAX, CHUNK_BYTES_MAX);
+            this.expected_bytes =
+                (chunk.len() * CHUNK_GROWTH).clamp(UNCOUNTED_BYTES_MAX, CHUNK_BYTES_MAX);
             this.made_bytes = this.made_bytes.saturating_add(chunk.len());
             if this.made_bytes <= UNCOUNTED_BYTES_MAX {
                 return Poll::Ready(Some(Ok(Frame::data(chunk))));
@@ -151,7 +160,10 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Delivery<B> {
 
     fn size_hint(&self) -> SizeHint {
         let rest = self.rest.as_ref().map_or(0, |(rest, _)| rest.len() as u64);
-        self.body.size_hint().exact().map_or_else(SizeHint::default, |bytes| SizeHint::with_exact(bytes + rest))
+        self.body
+            .size_hint()
+            .exact()
+            .map_or_else(SizeHint::default, |bytes| SizeHint::with_exact(bytes + rest))
     }
 }
 

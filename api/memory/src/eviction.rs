@@ -37,7 +37,12 @@ pub enum HeapLevel {
 impl Pool {
     /// The latest shortage, if that was in the last minutes.
     pub fn shortage(&self) -> Option<Shortage> {
-        self.shortages.lock().values().filter(|it| it.at.elapsed() < SHOWN_FOR).max_by_key(|it| it.at).cloned()
+        self.shortages
+            .lock()
+            .values()
+            .filter(|it| it.at.elapsed() < SHOWN_FOR)
+            .max_by_key(|it| it.at)
+            .cloned()
     }
 
     pub(crate) fn refuse(&self) -> NoRoom {
@@ -48,7 +53,10 @@ impl Pool {
     /// Closes connections if memory is short. To be called at least once a second.
     pub fn relieve(&self, heap: HeapLevel) {
         self.close_leaks();
-        if !self.was_short.swap(false, Relaxed) && !self.has_waiters.load(Relaxed) && heap == HeapLevel::Normal {
+        if !self.was_short.swap(false, Relaxed)
+            && !self.has_waiters.load(Relaxed)
+            && heap == HeapLevel::Normal
+        {
             return;
         }
         let open = self.open_connections();
@@ -68,8 +76,13 @@ impl Pool {
 
         if heap == HeapLevel::Critical && stalled.is_empty() {
             let busy = open.into_iter().filter_map(|it| Some((it.busy_since()?, it)));
-            let slowest = busy.filter(|(since, _)| since.elapsed() >= SLOW_TIME).min_by_key(|(since, _)| *since);
-            self.close(slowest.map(|(_, it)| it).as_slice(), "closing the connection of the slowest reader");
+            let slowest = busy
+                .filter(|(since, _)| since.elapsed() >= SLOW_TIME)
+                .min_by_key(|(since, _)| *since);
+            self.close(
+                slowest.map(|(_, it)| it).as_slice(),
+                "closing the connection of the slowest reader",
+            );
         }
     }
 
@@ -101,8 +114,12 @@ impl Pool {
             groups.entry((user, size_class)).or_default().push(connection);
         }
         let mut groups: Vec<_> = groups.into_values().collect();
-        groups.sort_by_cached_key(|group| Reverse(group.iter().map(|it| weight(it)).sum::<usize>()));
-        self.report(|| groups[0].clone(), "closing connections: too many connections or watches are open");
+        groups
+            .sort_by_cached_key(|group| Reverse(group.iter().map(|it| weight(it)).sum::<usize>()));
+        self.report(
+            || groups[0].clone(),
+            "closing connections: too many connections or watches are open",
+        );
 
         for mut group in groups {
             let mut by_address = HashMap::<_, usize>::new();
@@ -112,7 +129,8 @@ impl Pool {
             group.reverse();
             group.rotate_left(newest);
             group.sort_by_cached_key(|it| {
-                let is_in_use = it.requests.load(Relaxed) > LEAKED_REQUESTS_MAX && !planted!(BusyConnectionEvicted);
+                let is_in_use = it.requests.load(Relaxed) > LEAKED_REQUESTS_MAX
+                    && !planted!(BusyConnectionEvicted);
                 (Reverse(by_address[&it.address].ilog10()), is_in_use)
             });
             for connection in group {
@@ -150,8 +168,17 @@ impl Pool {
             *bytes += connection.usage.total();
             *count += 1;
         }
-        let Some((client, (bytes, connections))) = clients.into_iter().max_by_key(|(_, held)| *held) else { return };
-        tracing::warn!(client, bytes, connections, "memory for clients is short, and this one holds most: {action}");
+        let Some((client, (bytes, connections))) =
+            clients.into_iter().max_by_key(|(_, held)| *held)
+        else {
+            return;
+        };
+        tracing::warn!(
+            client,
+            bytes,
+            connections,
+            "memory for clients is short, and this one holds most: {action}"
+        );
         shortages.insert(action, Shortage { client, bytes, at: Instant::now() });
     }
 }

@@ -2,7 +2,9 @@
 
 use std::time::Instant;
 
-use raft_state::store::{BoxFuture, DiskReadLimit, DiskReadPermit, PastRead, PastState, ReadError, Store};
+use raft_state::store::{
+    BoxFuture, DiskReadLimit, DiskReadPermit, PastRead, PastState, ReadError, Store,
+};
 
 use crate::{Account, NoRoom, Reservation, Stage};
 
@@ -41,18 +43,26 @@ impl Reservation {
                 self.try_grow_to(wanted).map_err(PastError::NoRoom)?;
             } else {
                 self.resize(0);
-                self = account.reserve(Stage::Data, wanted, deadline).await.map_err(PastError::NoRoom)?;
+                self = account
+                    .reserve(Stage::Data, wanted, deadline)
+                    .await
+                    .map_err(PastError::NoRoom)?;
             }
             let most = account.request_bytes_max().min(account.pool().capacity_bytes() / 2);
-            let refusal = if most < account.request_bytes_max() { NoRoom::Busy } else { NoRoom::TooLarge };
-            let most = most.checked_sub(held_bytes).ok_or(PastError::NoRoom(refusal))?.min(read.bytes_max);
+            let refusal =
+                if most < account.request_bytes_max() { NoRoom::Busy } else { NoRoom::TooLarge };
+            let most =
+                most.checked_sub(held_bytes).ok_or(PastError::NoRoom(refusal))?.min(read.bytes_max);
             bytes_max = bytes_max.min(most);
 
             let state = store.read_past(PastRead { bytes_max, ..read.clone() }, deadline);
             // Finding old versions can take a scan of all later ones, which the store does not interrupt.
-            let state = tokio::time::timeout(deadline.saturating_duration_since(Instant::now()), state).await;
             let state =
-                state.unwrap_or_else(|_| Err(ReadError::DeadlineExceeded { current: store.snapshot().revision() }));
+                tokio::time::timeout(deadline.saturating_duration_since(Instant::now()), state)
+                    .await;
+            let state = state.unwrap_or_else(|_| {
+                Err(ReadError::DeadlineExceeded { current: store.snapshot().revision() })
+            });
             let state = state.map_err(PastError::Read)?;
             if state.cut_after.is_some() && bytes_max < most {
                 bytes_max = most.min(bytes_max * GROWTH);

@@ -30,7 +30,12 @@ pub struct PoolSize {
 impl PoolSize {
     /// A fixed size.
     pub fn of(bytes: usize) -> Self {
-        Self { nominal_bytes: bytes, capacity_bytes: bytes, open_bytes_max: bytes, connections_max: usize::MAX }
+        Self {
+            nominal_bytes: bytes,
+            capacity_bytes: bytes,
+            open_bytes_max: bytes,
+            connections_max: usize::MAX,
+        }
     }
 }
 
@@ -149,7 +154,12 @@ impl Pool {
     }
 
     /// Queues a reservation until it fits. Dropping the receiver leaves the queue.
-    pub(crate) fn enqueue(&self, account: &Account, stage: Stage, bytes: usize) -> oneshot::Receiver<Reservation> {
+    pub(crate) fn enqueue(
+        &self,
+        account: &Account,
+        stage: Stage,
+        bytes: usize,
+    ) -> oneshot::Receiver<Reservation> {
         let (granted, grant) = oneshot::channel();
         {
             let mut waiters = self.waiters.lock();
@@ -171,9 +181,13 @@ impl Pool {
         let mut grants = Vec::new();
         {
             let mut waiters = self.waiters.lock();
-            let leaves = |it: &mut Waiter| it.granted.is_closed() || it.account.fits(it.stage, 0, it.bytes);
+            let leaves =
+                |it: &mut Waiter| it.granted.is_closed() || it.account.fits(it.stage, 0, it.bytes);
             for Waiter { account, stage, bytes, granted } in waiters.extract_if(.., leaves) {
-                grants.push((account.count(stage, if granted.is_closed() { 0 } else { bytes }), granted));
+                grants.push((
+                    account.count(stage, if granted.is_closed() { 0 } else { bytes }),
+                    granted,
+                ));
             }
             self.has_waiters.store(!waiters.is_empty(), SeqCst);
         }

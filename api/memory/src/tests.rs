@@ -11,7 +11,10 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use tokio::time::{sleep, timeout};
 
-use crate::{Account, BodyError, Delivery, HeapLevel, NoRoom, Pool, PoolSize, Reservation, STREAM_BYTES, Stage};
+use crate::{
+    Account, BodyError, Delivery, HeapLevel, NoRoom, Pool, PoolSize, Reservation, STREAM_BYTES,
+    Stage,
+};
 
 const MIB: usize = 1 << 20;
 
@@ -62,7 +65,9 @@ fn writes_that_wait_for_a_webhook_leave_room_for_modest_ones() {
     let pool = pool();
     let write = |bytes| {
         let account = pool.account();
-        account.try_reserve(Stage::Data, bytes).map(|body| (body, account.try_reserve(Stage::Work, 5 * bytes)))
+        account
+            .try_reserve(Stage::Data, bytes)
+            .map(|body| (body, account.try_reserve(Stage::Work, 5 * bytes)))
     };
     let _hung: Vec<_> = std::iter::from_fn(|| write(900_000)).collect();
     assert!(matches!(write(200_000), Some((_, Some(_)))));
@@ -74,7 +79,10 @@ fn a_body_is_not_refused_for_modest_lists_in_a_shrunken_pool() {
     let _lists: Vec<_> = (0..200).map(|_| pool.connect(None).count(Stage::Data, 150_000)).collect();
     pool.resize(PoolSize { capacity_bytes: 25 * MIB, ..PoolSize::of(100 * MIB) });
     let mut body = pool.connect(None).empty(Stage::Data);
-    assert_eq!([100_000, 200_000].map(|bytes| body.try_grow_to(bytes)), [Ok(()), Err(NoRoom::Busy)]);
+    assert_eq!(
+        [100_000, 200_000].map(|bytes| body.try_grow_to(bytes)),
+        [Ok(()), Err(NoRoom::Busy)]
+    );
 }
 
 #[test]
@@ -108,7 +116,11 @@ fn a_leak_of_watches_is_refused_and_closed_when_the_pool_shrinks() {
 fn a_leak_of_many_replicas_spares_a_larger_client() {
     let pool = pool();
     let node = pool.connect(None).open(150 * STREAM_BYTES).unwrap();
-    let leaked: Vec<_> = (0..250).cycle().take(1900).map(|host| pool.connect(Some([10, 0, 0, host].into()))).collect();
+    let leaked: Vec<_> = (0..250)
+        .cycle()
+        .take(1900)
+        .map(|host| pool.connect(Some([10, 0, 0, host].into())))
+        .collect();
     assert!(leaked.iter().any(is_evicted) && !is_evicted(node.account()));
 }
 
@@ -237,10 +249,12 @@ async fn random_requests_all_end_within_a_bound() {
             let chunks = below(4);
             let pause = Duration::from_millis(below(20) as u64);
             let is_cancelled = below(4) == 0;
-            let limit = Duration::from_millis(if is_cancelled { below(500) as u64 } else { 3_600_000 });
+            let limit =
+                Duration::from_millis(if is_cancelled { below(500) as u64 } else { 3_600_000 });
             let request = async move {
                 let _selection = account.wait_for(Stage::Data, selection).await;
-                let mut response = Delivery::paced(body(chunks), account.wait_for(Stage::Work, work).await);
+                let mut response =
+                    Delivery::paced(body(chunks), account.wait_for(Stage::Work, work).await);
                 let mut received = 0;
                 while let Some(Ok(piece)) = response.frame().await {
                     // Data may exceed the pool by half of the work.
@@ -250,8 +264,9 @@ async fn random_requests_all_end_within_a_bound() {
                 }
                 assert_eq!(received, chunks * MIB);
             };
-            requests
-                .spawn(async move { assert!(timeout(limit, request).await.is_ok() || is_cancelled, "seed {seed}") });
+            requests.spawn(async move {
+                assert!(timeout(limit, request).await.is_ok() || is_cancelled, "seed {seed}")
+            });
         }
         requests.join_all().await;
         assert_eq!(pool.used_bytes(), 0, "seed {seed}");

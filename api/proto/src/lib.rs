@@ -54,5 +54,6 @@ pub mod v1 {
     tonic::include_proto!("trireme.v1");
 
     /// The descriptors of this package, for gRPC reflection.
-    pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/trireme.v1.descriptors"));
+    pub const DESCRIPTORS: &[u8] =
+        include_bytes!(concat!(env!("OUT_DIR"), "/trireme.v1.descriptors"));
 }

@@ -26,7 +26,11 @@ const MANAGED_BY: &str = "trireme";
 /// # Errors
 /// When the store refuses: the term is over, or there is no quorum.
 #[inline(never)] // Boxed, to be compiled in this crate alone.
-pub fn ensure<'a>(api: &'a Api, caller: &'a Caller, members: &'a [Member]) -> BoxFuture<'a, Result<(), Status>> {
+pub fn ensure<'a>(
+    api: &'a Api,
+    caller: &'a Caller,
+    members: &'a [Member],
+) -> BoxFuture<'a, Result<(), Status>> {
     Box::pin(async move {
         release_claim(api, caller, &service_address(api)).await?;
         keep(api, caller, members).await?;
@@ -39,7 +43,8 @@ pub fn ensure<'a>(api: &'a Api, caller: &'a Caller, members: &'a [Member]) -> Bo
 pub fn kept(api: &Api) -> Vec<String> {
     let address = service_address(api);
     let classes = SYSTEM_CLASSES.iter().map(|class| PRIORITY_CLASS.key("", class.0));
-    let of_service = [&SERVICE, &ENDPOINTS, &ENDPOINT_SLICE].map(|kind| kind.key("default", "kubernetes"));
+    let of_service =
+        [&SERVICE, &ENDPOINTS, &ENDPOINT_SLICE].map(|kind| kind.key("default", "kubernetes"));
     classes
         .chain(of_service)
         .chain([IP_ADDRESS.key("", &address), SERVICE_CIDR.key("", "kubernetes")])
@@ -57,14 +62,28 @@ fn service_address(api: &Api) -> String {
 /// # Errors
 /// When the store refuses, or the address of the `kubernetes` Service is still allocated.
 #[inline(never)] // Boxed, to be compiled in this crate alone.
-pub fn keep<'a>(api: &'a Api, caller: &'a Caller, members: &'a [Member]) -> BoxFuture<'a, Result<(), Status>> {
+pub fn keep<'a>(
+    api: &'a Api,
+    caller: &'a Caller,
+    members: &'a [Member],
+) -> BoxFuture<'a, Result<(), Status>> {
     Box::pin(async move {
         for name in OF_EVERY_CLUSTER {
-            create(api, caller, "", "namespaces", "", name, json!({"metadata": {"name": name}})).await?;
+            create(api, caller, "", "namespaces", "", name, json!({"metadata": {"name": name}}))
+                .await?;
         }
         defaults::keep_flow_control(api, caller).await?;
         for class in SYSTEM_CLASSES {
-            create(api, caller, "scheduling.k8s.io", "priorityclasses", "", class.0, system_class(class)).await?;
+            create(
+                api,
+                caller,
+                "scheduling.k8s.io",
+                "priorityclasses",
+                "",
+                class.0,
+                system_class(class),
+            )
+            .await?;
         }
         service_cidr(api, caller).await?;
         let mut service = json!({
@@ -77,9 +96,14 @@ pub fn keep<'a>(api: &'a Api, caller: &'a Caller, members: &'a [Member]) -> BoxF
         create(api, caller, "", "services", "default", "kubernetes", service.clone()).await?;
         // With a selector, pods would be taken for masters.
         service["spec"]["selector"] = Value::Null;
-        let address =
-            Address { group: "", plural: "services", namespace: "default".to_owned(), name: "kubernetes".to_owned() };
-        api.call(caller, &address, Verb::Merge { subresource: "", patch: service, at: None }).await?;
+        let address = Address {
+            group: "",
+            plural: "services",
+            namespace: "default".to_owned(),
+            name: "kubernetes".to_owned(),
+        };
+        api.call(caller, &address, Verb::Merge { subresource: "", patch: service, at: None })
+            .await?;
         write(api, caller, "", "endpoints", endpoints(members)).await?;
         endpoint_slices(api, caller, members).await
     })
@@ -91,7 +115,8 @@ async fn service_cidr(api: &Api, caller: &Caller) -> Result<(), Status> {
         (SERVICE_CIDR.group, SERVICE_CIDR.plural, service_allocator::default_service_cidr(api));
     create(api, caller, group, plural, "", "kubernetes", patch.clone()).await?;
     if !(api.config.service_ranges.is_empty() && api.config.pod_ranges.is_empty()) {
-        let address = Address { group, plural, namespace: String::new(), name: "kubernetes".to_owned() };
+        let address =
+            Address { group, plural, namespace: String::new(), name: "kubernetes".to_owned() };
         api.call(caller, &address, Verb::Merge { subresource: "", patch, at: None }).await?;
     }
     Ok(())
@@ -102,7 +127,9 @@ async fn service_cidr(api: &Api, caller: &Caller) -> Result<(), Status> {
 async fn release_claim(api: &Api, caller: &Caller, address: &str) -> Result<(), Status> {
     let snapshot = api.store.snapshot();
     let (service, key) = (SERVICE.key("default", "kubernetes"), IP_ADDRESS.key("", address));
-    let Some(claim) = snapshot.get(key.as_bytes()).filter(|_| snapshot.get(service.as_bytes()).is_none()) else {
+    let Some(claim) =
+        snapshot.get(key.as_bytes()).filter(|_| snapshot.get(service.as_bytes()).is_none())
+    else {
         return Ok(());
     };
     let claimed: Value = api_json::from_slice(&claim.value()).unwrap_or_default();
@@ -133,12 +160,17 @@ async fn endpoint_slices(api: &Api, caller: &Caller, members: &[Member]) -> Resu
     let prefix = format!("{}default/kubernetes-", ENDPOINT_SLICE.key_prefix());
     let outlived = snapshot.range(prefix.as_bytes(), None).filter_map(|entry| {
         let slice: Value = api_json::from_slice(&entry.value()).ok()?;
-        let ours = slice["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"] == MANAGED_BY;
+        let ours =
+            slice["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"] == MANAGED_BY;
         Some(named(&slice)).filter(|name| ours && !names.contains(name))
     });
     for name in outlived {
-        let address =
-            Address { group: "discovery.k8s.io", plural: "endpointslices", namespace: "default".to_owned(), name };
+        let address = Address {
+            group: "discovery.k8s.io",
+            plural: "endpointslices",
+            namespace: "default".to_owned(),
+            name,
+        };
         let delete = Verb::Delete { uid: None, at: None, grace_period_s: None, propagation: None };
         match api.call(caller, &address, delete).await {
             Err(status) if status.reason != StatusReason::NotFound => return Err(status),
@@ -219,13 +251,16 @@ fn endpoints(members: &[Member]) -> Value {
 }
 
 fn slices(members: &[Member]) -> Vec<Value> {
-    let mut by_port: std::collections::BTreeMap<u16, Vec<String>> = std::collections::BTreeMap::new();
+    let mut by_port: std::collections::BTreeMap<u16, Vec<String>> =
+        std::collections::BTreeMap::new();
     for (host, port) in addresses(members) {
         by_port.entry(port).or_default().push(host);
     }
     let slice = |(index, (port, hosts)): (usize, (u16, Vec<String>))| {
-        let endpoints: Vec<Value> =
-            hosts.iter().map(|host| json!({"addresses": [host], "conditions": {"ready": true}})).collect();
+        let endpoints: Vec<Value> = hosts
+            .iter()
+            .map(|host| json!({"addresses": [host], "conditions": {"ready": true}}))
+            .collect();
         let mut labels = json!({"kubernetes.io/service-name": "kubernetes"});
         let mut name = "kubernetes".to_owned();
         if index > 0 {
@@ -255,7 +290,8 @@ pub fn orphaned_allocations(snapshot: &Snapshot) -> Vec<String> {
         .iter()
         .flat_map(|prefix| snapshot.range(prefix.as_bytes(), None))
         .filter(|entry| {
-            !entry.key.starts_with(addresses.as_bytes()) || service_allocator::is_cluster_ip(&entry.value())
+            !entry.key.starts_with(addresses.as_bytes())
+                || service_allocator::is_cluster_ip(&entry.value())
         })
         .map(|entry| String::from_utf8_lossy(&entry.key).into_owned())
         .filter(|key| !used.contains(key))
@@ -269,18 +305,27 @@ mod tests {
     #[test]
     fn every_member_is_in_a_slice_that_names_its_port() {
         let check = |addresses: &[&str], expected: &[(&str, u16, usize)]| {
-            let member =
-                |address: &&str| Member { id: 1, api_address: (*address).to_owned(), voter: true, ..Member::default() };
+            let member = |address: &&str| Member {
+                id: 1,
+                api_address: (*address).to_owned(),
+                voter: true,
+                ..Member::default()
+            };
             let members: Vec<Member> = addresses.iter().map(member).collect();
             let slices = slices(&members);
             let found: Vec<(&str, u64, usize)> = slices
                 .iter()
                 .map(|slice| {
                     let port = slice["ports"][0]["port"].as_u64().unwrap();
-                    (slice["metadata"]["name"].as_str().unwrap(), port, slice["endpoints"].as_array().unwrap().len())
+                    (
+                        slice["metadata"]["name"].as_str().unwrap(),
+                        port,
+                        slice["endpoints"].as_array().unwrap().len(),
+                    )
                 })
                 .collect();
-            let expected: Vec<(&str, u64, usize)> = expected.iter().map(|(a, b, c)| (*a, u64::from(*b), *c)).collect();
+            let expected: Vec<(&str, u64, usize)> =
+                expected.iter().map(|(a, b, c)| (*a, u64::from(*b), *c)).collect();
             assert_eq!(found, expected, "{addresses:?}");
         };
         check(&["10.0.0.1:6443", "10.0.0.2:6443", "10.0.0.3:6443"], &[("kubernetes", 6443, 3)]);

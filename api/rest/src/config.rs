@@ -49,7 +49,8 @@ impl HistoryOptions {
     /// Whether `plural` or `plural.group` names a built-in resource, or can name a custom one.
     pub fn is_resource(name: &str) -> bool {
         let (plural, group) = name.split_once('.').unwrap_or((name, ""));
-        let is_plain = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'));
+        let is_plain =
+            name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'));
         api_kinds::registry::by_plural(group, plural).is_some()
             || (is_plain && !plural.is_empty() && group.contains('.'))
     }

@@ -16,7 +16,11 @@ pub trait Dialer: Send + Sync + 'static {
     ///
     /// A request that a client sent for an upgrade keeps its extensions. If the peer answers 101, the dialer joins both
     /// connections once the client has that answer.
-    fn send(&self, peer: Peer, request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, DialError>>;
+    fn send(
+        &self,
+        peer: Peer,
+        request: Request<Body>,
+    ) -> BoxFuture<'static, Result<Response<Body>, DialError>>;
 
     /// The URL of the proxy that `HTTPS_PROXY` and `NO_PROXY` choose for a URL.
     fn environment_proxy(&self, _url: &str) -> Option<String> {
@@ -66,7 +70,11 @@ impl Peer {
             IpAddr::V4(address) => address.is_link_local() || address.is_broadcast(),
             IpAddr::V6(address) => address.is_unicast_link_local(),
         };
-        !(self.is_claimed && (is_local || address.is_loopback() || address.is_unspecified() || address.is_multicast()))
+        !(self.is_claimed
+            && (is_local
+                || address.is_loopback()
+                || address.is_unspecified()
+                || address.is_multicast()))
     }
 
     /// Host and port as in a URL.
@@ -208,8 +216,13 @@ pub enum DialError {
 pub struct NoNetwork;
 
 impl Dialer for NoNetwork {
-    fn send(&self, peer: Peer, _: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, DialError>> {
-        let error = DialError::Transport(format!("dial tcp {}: network is unreachable", peer.authority()));
+    fn send(
+        &self,
+        peer: Peer,
+        _: Request<Body>,
+    ) -> BoxFuture<'static, Result<Response<Body>, DialError>> {
+        let error =
+            DialError::Transport(format!("dial tcp {}: network is unreachable", peer.authority()));
         Box::pin(std::future::ready(Err(error)))
     }
 }
@@ -218,7 +231,11 @@ impl Dialer for NoNetwork {
 pub struct InProcess(pub Router);
 
 impl Dialer for InProcess {
-    fn send(&self, peer: Peer, mut request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, DialError>> {
+    fn send(
+        &self,
+        peer: Peer,
+        mut request: Request<Body>,
+    ) -> BoxFuture<'static, Result<Response<Body>, DialError>> {
         request.extensions_mut().insert(peer);
         let answer = self.0.clone().oneshot(request);
         Box::pin(async { answer.await.map_err(|never| match never {}) })

@@ -74,7 +74,9 @@ const START_CHECKS: [&str; 21] = [
 impl Api {
     /// Whether the cluster has its default namespaces and account. Until then this member is not ready.
     fn is_bootstrapped(&self) -> bool {
-        if !self.bootstrapped.load(Ordering::Relaxed) && has_default_objects(self, &self.store.snapshot()) {
+        if !self.bootstrapped.load(Ordering::Relaxed)
+            && has_default_objects(self, &self.store.snapshot())
+        {
             self.bootstrapped.store(true, Ordering::Relaxed);
         }
         self.bootstrapped.load(Ordering::Relaxed)
@@ -88,7 +90,9 @@ impl Api {
                 break;
             }
             // What is missing comes with a write. A watch that fails starts again at the newest revision.
-            let Ok(mut cursor) = self.store.watch(b"", seen) else { return std::future::pending().await };
+            let Ok(mut cursor) = self.store.watch(b"", seen) else {
+                return std::future::pending().await;
+            };
             if let Err(WatchError::Stopping(_)) = cursor.next(1).await {
                 return std::future::pending().await;
             }
@@ -102,8 +106,9 @@ impl Api {
 /// Whether the namespaces of every cluster exist, and the default object that is written last: the account that pods run as, or
 /// without its controller the last role.
 fn has_default_objects(api: &Api, snapshot: &Snapshot) -> bool {
-    let exists =
-        |kind: &Kind, namespace: &str, name: &str| snapshot.get(kind.key(namespace, name).as_bytes()).is_some();
+    let exists = |kind: &Kind, namespace: &str, name: &str| {
+        snapshot.get(kind.key(namespace, name).as_bytes()).is_some()
+    };
     let has_last = match api.config.awaits_default_account {
         true => exists(&SERVICE_ACCOUNT, "default", "default"),
         false => exists(&CLUSTER_ROLE, "", LAST_DEFAULT),
@@ -113,7 +118,8 @@ fn has_default_objects(api: &Api, snapshot: &Snapshot) -> bool {
 
 /// The answer to a health path; `None` for any other.
 pub(crate) fn answer(api: &Api, path: &str, query: &str) -> Option<Response> {
-    let (probe, one) = path.trim_matches('/').split_once('/').unwrap_or((path.trim_matches('/'), ""));
+    let (probe, one) =
+        path.trim_matches('/').split_once('/').unwrap_or((path.trim_matches('/'), ""));
     let is_kms_healthy = (api.config.is_kms_healthy)();
     let own = match probe {
         "healthz" if is_kms_healthy.is_some() => &[("kms-providers", Condition::Kms)][..],
@@ -121,14 +127,19 @@ pub(crate) fn answer(api: &Api, path: &str, query: &str) -> Option<Response> {
         "readyz" => &READINESS_CHECKS,
         _ => return None,
     };
-    let all = CHECKS.iter().chain(own).copied().chain(START_CHECKS.map(|name| (name, Condition::Bootstrapped)));
+    let all = CHECKS
+        .iter()
+        .chain(own)
+        .copied()
+        .chain(START_CHECKS.map(|name| (name, Condition::Bootstrapped)));
     let checks: Vec<_> = all.filter(|(name, _)| one.is_empty() || *name == one).collect();
     if checks.is_empty() {
         return Some((StatusCode::NOT_FOUND, "404 page not found\n").into_response());
     }
     let parameters = || query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
     let is_named = |check: &str| {
-        parameters().any(|(name, value)| name == "exclude" && percent_decode_str(value).eq(check.bytes()))
+        parameters()
+            .any(|(name, value)| name == "exclude" && percent_decode_str(value).eq(check.bytes()))
     };
     let (is_serving, is_bootstrapped) = (api.store.status().borrow().ready, api.is_bootstrapped());
     let (mut lines, mut is_sound) = (String::new(), true);
@@ -152,6 +163,7 @@ pub(crate) fn answer(api: &Api, path: &str, query: &str) -> Option<Response> {
     Some(match is_sound {
         true if parameters().all(|(name, _)| name != "verbose") => "ok".into_response(),
         true => format!("{lines}{name} check passed\n").into_response(),
-        false => (StatusCode::INTERNAL_SERVER_ERROR, format!("{lines}{name} check failed\n")).into_response(),
+        false => (StatusCode::INTERNAL_SERVER_ERROR, format!("{lines}{name} check failed\n"))
+            .into_response(),
     })
 }

@@ -13,12 +13,16 @@ use axum::extract::Request;
 use axum::response::Response;
 use http::{HeaderValue, Method, StatusCode};
 use raft_state::store::{PastRead, ReadError};
-use raft_state::{Command, Entry, KeyRange, Outcome, RequestId, RequestRecord, Revision, RevisionKey, Txn};
+use raft_state::{
+    Command, Entry, KeyRange, Outcome, RequestId, RequestRecord, Revision, RevisionKey, Txn,
+};
 
 use crate::handlers::delete::{self, DeleteOptions, Deleted};
 use crate::handlers::{create, delete_collection, patch, update};
 use crate::request::query::query_of;
-use crate::request::request_id::{self, CREATED, DELETED, FAILED, IdForms, IdentifiedWrite, UPDATED};
+use crate::request::request_id::{
+    self, CREATED, DELETED, FAILED, IdForms, IdentifiedWrite, UPDATED,
+};
 use crate::request::{Context, Query, RequestBody};
 use crate::response::table::Form;
 use crate::response::{json as respond, warning};
@@ -53,7 +57,8 @@ pub(crate) async fn serve(
     // A retry has less time left than the first attempt.
     let parameters = query_of(&request).split('&').filter(|pair| !pair.starts_with("timeout="));
     let method = request.method().clone();
-    let line = format!("{method} {}?{}", request.uri().path(), parameters.collect::<Vec<_>>().join("&"));
+    let line =
+        format!("{method} {}?{}", request.uri().path(), parameters.collect::<Vec<_>>().join("&"));
     let headers = request.headers().clone();
     let is_required = request.extensions().get::<request_id::Required>().is_some();
     let body = RequestBody::read(request).await?;
@@ -75,7 +80,8 @@ struct Write<'a> {
 
 impl Write<'_> {
     async fn run_once(&mut self, is_required: bool) -> Result<Response, Status> {
-        let is_dry_delete = self.method == Method::DELETE && DeleteOptions::read(&self.body, &self.query)?.dry_run;
+        let is_dry_delete =
+            self.method == Method::DELETE && DeleteOptions::read(&self.body, &self.query)?.dry_run;
         if self.context.dry_run || is_dry_delete || self.route.subresource == "token" {
             // These store nothing.
             return self.run().await;
@@ -125,8 +131,16 @@ impl Write<'_> {
                 Box::pin(subresources::serve_binding(api, context, method, None, body)).await
             }
             _ if !subresource.is_empty() => {
-                Box::pin(subresources::serve(api, context.clone(), method, (name, subresource), query, body, form))
-                    .await
+                Box::pin(subresources::serve(
+                    api,
+                    context.clone(),
+                    method,
+                    (name, subresource),
+                    query,
+                    body,
+                    form,
+                ))
+                .await
             }
             "create" => Box::pin(create::serve(api, context, body, form)).await,
             "update" => Box::pin(update::serve(api, context, name, body, form)).await,
@@ -141,7 +155,9 @@ impl Write<'_> {
         let is_first = self.record(String::new()).await?;
         let revision = request_id::recorded(&*self.api.store, &self.id)?.revision_before;
         self.query.spares_successors = true;
-        if self.query.continue_token.is_none() && self.query.resource_version_match.as_deref() != Some("Exact") {
+        if self.query.continue_token.is_none()
+            && self.query.resource_version_match.as_deref() != Some("Exact")
+        {
             self.query.resource_version = Some(revision.to_string());
             self.query.resource_version_match = Some("Exact".to_owned());
         }
@@ -153,34 +169,49 @@ impl Write<'_> {
         let whole = status.to_json().to_string();
         // Notes are not encrypted, and a webhook's message may quote a Secret.
         let kind = self.context.kind;
-        let is_encrypted = kind.sealed || self.api.config.keyring.encrypts(kind.key_prefix().as_bytes());
+        let is_encrypted =
+            kind.sealed || self.api.config.keyring.encrypts(kind.key_prefix().as_bytes());
         if whole.len() <= REFUSAL_BYTES_MAX && !is_encrypted {
             return format!("{FAILED}{whole}");
         }
-        let message = "an earlier attempt with this Idempotency-Key was refused; use a new one to see why";
+        let message =
+            "an earlier attempt with this Idempotency-Key was refused; use a new one to see why";
         format!("{FAILED}{}", Status::new(status.code, status.reason, message).to_json())
     }
 
     /// Records the id without a write. Returns false if another attempt was first.
     async fn record(&self, note: String) -> Result<bool, Status> {
-        let command = Command::Identified(self.id_to_record(), note, Box::new(Command::EtcdTxn(Txn::default())));
+        let command = Command::Identified(
+            self.id_to_record(),
+            note,
+            Box::new(Command::EtcdTxn(Txn::default())),
+        );
         let outcomes = self.api.store.propose(vec![command], self.context.deadline).await;
-        Ok(matches!(outcomes.map_err(|error| Status::from_propose_error(&error))?[..], [Outcome::Txn { .. }]))
+        Ok(matches!(
+            outcomes.map_err(|error| Status::from_propose_error(&error))?[..],
+            [Outcome::Txn { .. }]
+        ))
     }
 
     async fn replay(&self, record: &RequestRecord) -> Result<Response, Status> {
         let Self { api, context, route, .. } = self;
         let (effect, subject) = record.note.split_at_checked(1).unwrap_or_default();
         if effect == FAILED {
-            let status: Value = api_json::from_slice(subject.as_bytes()).map_err(Status::internal)?;
-            let code = status["code"].to_string().parse::<StatusCode>().map_err(Status::internal)?;
+            let status: Value =
+                api_json::from_slice(subject.as_bytes()).map_err(Status::internal)?;
+            let code =
+                status["code"].to_string().parse::<StatusCode>().map_err(Status::internal)?;
             return Ok(respond(code, subject.to_owned(), &[]));
         }
         if matches!(route.subresource, "binding" | "eviction") {
             return Ok(subresources::created(&[]));
         }
         let code = if effect == CREATED { StatusCode::CREATED } else { StatusCode::OK };
-        let revision = if let Outcome::Done { revision } = record.outcome { revision } else { record.revision_before };
+        let revision = if let Outcome::Done { revision } = record.outcome {
+            revision
+        } else {
+            record.revision_before
+        };
         let entry = if effect == DELETED {
             let last = self.version_at(subject, record.revision_before).await?;
             last.map(|last| Arc::new(last.deleted_at(RevisionKey { revision, sub: 0 })))
@@ -207,16 +238,28 @@ impl Write<'_> {
             clear_finalizers(context.kind, &mut object);
             respond(
                 code,
-                route.form.one(context, codec::encode(context.kind, &object)?.at(revision), api.now_us())?,
+                route.form.one(
+                    context,
+                    codec::encode(context.kind, &object)?.at(revision),
+                    api.now_us(),
+                )?,
                 &[],
             )
         } else {
-            respond(code, route.form.one(context, cached_forms::json(context.kind, &entry), api.now_us())?, &[])
+            respond(
+                code,
+                route.form.one(context, cached_forms::json(context.kind, &entry), api.now_us())?,
+                &[],
+            )
         })
     }
 
     /// The version that a key had at a revision, unless that is compacted.
-    async fn version_at(&self, key: &str, revision: Revision) -> Result<Option<Arc<Entry>>, Status> {
+    async fn version_at(
+        &self,
+        key: &str,
+        revision: Revision,
+    ) -> Result<Option<Arc<Entry>>, Status> {
         let live = self.api.store.snapshot().get(key.as_bytes()).cloned();
         if live.as_ref().is_some_and(|entry| entry.mod_revision <= revision) {
             return Ok(live);

@@ -59,22 +59,36 @@ impl Identity {
 
     /// A ServiceAccount.
     pub(crate) fn of_account(namespace: &str, name: &str, uid: &str) -> Self {
-        let groups = vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
-        Self { uid: uid.to_owned(), ..Self::new(format!("system:serviceaccount:{namespace}:{name}"), groups) }
+        let groups = vec![
+            "system:serviceaccounts".to_owned(),
+            format!("system:serviceaccounts:{namespace}"),
+        ];
+        Self {
+            uid: uid.to_owned(),
+            ..Self::new(format!("system:serviceaccount:{namespace}:{name}"), groups)
+        }
     }
 
     /// A user with the `groups`, `uid` and `extra` of an object.
     pub(crate) fn described_by(user: &str, info: &Value) -> Self {
         let info = UserInfo::of(info);
-        let extra = info.extra().iter().flat_map(|(key, values)| texts(values).map(|value| (key.to_owned(), value)));
-        Self { uid: info.uid().to_owned(), extra: extra.collect(), ..Self::new(user, texts(info.groups()).collect()) }
+        let extra = info
+            .extra()
+            .iter()
+            .flat_map(|(key, values)| texts(values).map(|value| (key.to_owned(), value)));
+        Self {
+            uid: info.uid().to_owned(),
+            extra: extra.collect(),
+            ..Self::new(user, texts(info.groups()).collect())
+        }
     }
 
     /// The identity without the groups of masters and read replicas, which only certificates of the cluster's CA give.
     /// Their members may run commands in every pod.
     #[must_use]
     pub fn without_member_groups(mut self) -> Self {
-        self.groups.retain(|group| !["trireme:masters", "trireme:replicas"].contains(&group.as_str()));
+        self.groups
+            .retain(|group| !["trireme:masters", "trireme:replicas"].contains(&group.as_str()));
         self
     }
 
@@ -90,7 +104,8 @@ impl Identity {
 
     /// Its groups, with `system:authenticated` where that is implied.
     pub(crate) fn all_groups(&self) -> impl Iterator<Item = &str> {
-        let is_complete = self.has_all_groups || self.is_in(AUTHENTICATED) || self.is_in(UNAUTHENTICATED);
+        let is_complete =
+            self.has_all_groups || self.is_in(AUTHENTICATED) || self.is_in(UNAUTHENTICATED);
         self.groups.iter().map(String::as_str).chain((!is_complete).then_some(AUTHENTICATED))
     }
 

@@ -10,8 +10,8 @@ use futures::future::{MaybeDone, maybe_done};
 use raft_state::object_history::HistoryTable;
 use raft_state::store::memory_budget::{Exemption, MemoryUsage};
 use raft_state::store::{
-    BoxFuture, Cursor, DiskReadLimit, EventBatch, Interruption, LeaseTime, PastRead, PastState, ProposeError,
-    ReadError, ReadLevel, Rejection, Store, StoreStatus, WatchError,
+    BoxFuture, Cursor, DiskReadLimit, EventBatch, Interruption, LeaseTime, PastRead, PastState,
+    ProposeError, ReadError, ReadLevel, Rejection, Store, StoreStatus, WatchError,
 };
 use raft_state::{Command, Outcome, Revision, Snapshot};
 use tokio::sync::watch;
@@ -31,12 +31,16 @@ pub fn is_lost(status: &StoreStatus) -> bool {
 ///
 /// # Errors
 /// When the quorum is already lost.
-pub fn until_lost(store: &dyn Store, cursor: Box<dyn Cursor>) -> Result<Box<dyn Cursor>, WatchError> {
+pub fn until_lost(
+    store: &dyn Store,
+    cursor: Box<dyn Cursor>,
+) -> Result<Box<dyn Cursor>, WatchError> {
     let mut status = store.status();
     if is_lost(&status.borrow()) {
         return Err(no_quorum());
     }
-    let lost: BoxFuture<'static, ()> = Box::pin(async move { drop(status.wait_for(is_lost).await) });
+    let lost: BoxFuture<'static, ()> =
+        Box::pin(async move { drop(status.wait_for(is_lost).await) });
     Ok(Box::new(QuorumCursor { cursor, lost: maybe_done(lost) }))
 }
 
@@ -116,11 +120,20 @@ impl Store for FailFastStore {
         self.propose_with_quorum(|| self.store.propose(commands, deadline))
     }
 
-    fn propose_exempt(&self, commands: Vec<Command>, exemption: Exemption, deadline: Instant) -> Proposal<'_> {
+    fn propose_exempt(
+        &self,
+        commands: Vec<Command>,
+        exemption: Exemption,
+        deadline: Instant,
+    ) -> Proposal<'_> {
         self.propose_with_quorum(|| self.store.propose_exempt(commands, exemption, deadline))
     }
 
-    fn read(&self, level: ReadLevel, deadline: Instant) -> BoxFuture<'_, Result<Snapshot, ReadError>> {
+    fn read(
+        &self,
+        level: ReadLevel,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Snapshot, ReadError>> {
         let read = self.store.read(level, deadline);
         if let ReadLevel::AtLeast(revision) | ReadLevel::Exact(revision) = level
             && revision <= self.store.snapshot().revision()
@@ -137,7 +150,11 @@ impl Store for FailFastStore {
         })
     }
 
-    fn read_past(&self, read: PastRead, deadline: Instant) -> BoxFuture<'_, Result<PastState, ReadError>> {
+    fn read_past(
+        &self,
+        read: PastRead,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<PastState, ReadError>> {
         Box::pin(async move {
             self.read(ReadLevel::AtLeast(read.revision), deadline).await?;
             self.store.read_past(read, deadline).await

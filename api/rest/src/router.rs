@@ -32,13 +32,16 @@ use crate::response::table::Form;
 use crate::response::{compression, pretty, warning};
 use crate::status::RefusalWarnings;
 use crate::{
-    Api, Identity, Status, StatusReason, aggregation, connect, custom, discovery, handlers, healthz, subresources,
+    Api, Identity, Status, StatusReason, aggregation, connect, custom, discovery, handlers,
+    healthz, subresources,
 };
 
 impl Api {
     /// All routes. Requests carry the client's [`Identity`] as an extension; without one they are anonymous.
     pub fn router(self: Arc<Self>) -> Router {
-        Router::new().fallback(|State(api): State<Arc<Self>>, request| api.respond(request)).with_state(self)
+        Router::new()
+            .fallback(|State(api): State<Arc<Self>>, request| api.respond(request))
+            .with_state(self)
     }
 
     /// Serves one request, as [`Api::router`] does.
@@ -55,9 +58,12 @@ async fn counted(api: Arc<Api>, request: Request) -> Response {
         Err(refusal) => return refusal.into_response(),
     };
     let (moment, path) = info::split_moment(&path);
-    let custom_kind = |resource: &Resource<'_>| Some(custom::by_resource(&api.store.snapshot(), resource)?.kind());
+    let custom_kind = |resource: &Resource<'_>| {
+        Some(custom::by_resource(&api.store.snapshot(), resource)?.kind())
+    };
     let counted = api.metrics.begin(request.method(), path, query_of(&request), &custom_kind);
-    let response = contain_future(Part::Request, pin!(serve(api.clone(), moment, path, request))).await;
+    let response =
+        contain_future(Part::Request, pin!(serve(api.clone(), moment, path, request))).await;
     let response = response.unwrap_or_else(|panic| Status::from(panic).into_response());
     counted.end(&response);
     response
@@ -68,14 +74,18 @@ async fn serve(api: Arc<Api>, moment: Option<&str>, path: &str, request: Request
         return answer;
     }
     let accept = text(request.headers(), header::ACCEPT).to_owned();
-    let accept = Accept { header: &accept, serves_cbor: api.config.gates.enabled(Gate::CBORServingAndStorage) };
-    let encoding =
-        ResponseFormat::of(accept, &Query::default(), false).map_or(Encoding::Json, |format| format.encoding);
+    let accept = Accept {
+        header: &accept,
+        serves_cbor: api.config.gates.enabled(Gate::CBORServingAndStorage),
+    };
+    let encoding = ResponseFormat::of(accept, &Query::default(), false)
+        .map_or(Encoding::Json, |format| format.encoding);
     let compresses = api.config.gates.enabled(Gate::APIResponseCompression)
         && compression::accepts_gzip(text(request.headers(), header::ACCEPT_ENCODING));
     let indents = pretty::is_wanted(&request, path);
     let recipient = Recipient { indents, compresses };
-    let route = |identity, request| dispatch(api.clone(), identity, (moment, path), accept, request);
+    let route =
+        |identity, request| dispatch(api.clone(), identity, (moment, path), accept, request);
     let mut response = filters::apply(&api, path, request, route).await;
     if let Some(RefusalWarnings(warnings)) = response.extensions_mut().remove() {
         warning::write(response.headers_mut(), &warnings);
@@ -91,8 +101,17 @@ async fn dispatch(
     request: Request,
 ) -> Result<Response, Status> {
     // Reviews are about the present, and change nothing: clients ask them what to show.
-    if let Some(moment) = moment.filter(|_| !Resource::parse(path).is_some_and(|resource| review::serves(&resource))) {
-        return Box::pin(dispatch_past(&api, identity, (Moment::parse(moment)?, path), accept, request)).await;
+    if let Some(moment) =
+        moment.filter(|_| !Resource::parse(path).is_some_and(|resource| review::serves(&resource)))
+    {
+        return Box::pin(dispatch_past(
+            &api,
+            identity,
+            (Moment::parse(moment)?, path),
+            accept,
+            request,
+        ))
+        .await;
     }
     if path == info::HISTORY_PATH {
         let query = query_of(&request).to_owned();
@@ -126,7 +145,11 @@ async fn dispatch(
         return Box::pin(document(&api, path, request)).await;
     };
     if review::serves(&resource)
-        && api.config.runtime_config.serves_resource(resource.group, resource.version, resource.plural)
+        && api.config.runtime_config.serves_resource(
+            resource.group,
+            resource.version,
+            resource.plural,
+        )
     {
         if request.method() != Method::POST {
             return Err(Status::method_not_allowed());
@@ -134,15 +157,23 @@ async fn dispatch(
         ResponseFormat::check_plain(accept)?;
         let manager = manager(&query, text(request.headers(), header::USER_AGENT));
         let body = RequestBody::read(request).await?;
-        return review::answer(&api, &identity, &resource, &body, query.field_validation, &manager).await;
+        return review::answer(&api, &identity, &resource, &body, query.field_validation, &manager)
+            .await;
     }
     if subresources::is_bindings(&resource) {
         ResponseFormat::check_plain(accept)?;
         write_options::check("create", &query)?;
-        let context =
-            context(&api, identity, &POD, resource.namespace, &query, text(request.headers(), header::USER_AGENT));
+        let context = context(
+            &api,
+            identity,
+            &POD,
+            resource.namespace,
+            &query,
+            text(request.headers(), header::USER_AGENT),
+        );
         if idempotency::is_requested(&request) {
-            let route = Route { verb: "create", name: "", subresource: "binding", form: Form::Plain };
+            let route =
+                Route { verb: "create", name: "", subresource: "binding", form: Form::Plain };
             return Box::pin(idempotency::serve(&api, context, route, query, request)).await;
         }
         let method = request.method().clone();
@@ -189,20 +220,47 @@ async fn dispatch(
         let subresource = resource.subresource.to_owned();
         let method = request.method().clone();
         let body = RequestBody::read(request).await?;
-        return Box::pin(subresources::serve(&api, context, &method, (&name, &subresource), &query, &body, form)).await;
+        return Box::pin(subresources::serve(
+            &api,
+            context,
+            &method,
+            (&name, &subresource),
+            &query,
+            &body,
+            form,
+        ))
+        .await;
     }
     // A future is as large as its largest branch, and is copied for each request: only that of a get is in place.
     let answer = match verb {
-        _ if kind.builtin_name() == "ComponentStatus" => handlers::component_status::serve(&api, &context, &name, form),
+        _ if kind.builtin_name() == "ComponentStatus" => {
+            handlers::component_status::serve(&api, &context, &name, form)
+        }
         "get" => handlers::get::serve(&api, &context, &name, &query, format).await,
         "list" => Box::pin(handlers::list::serve(&api, &context, &query, format)).await,
         "watch" if watch_websocket::is_requested(&request) => {
-            Box::pin(watch_websocket::serve(api, context.clone(), &name, &query, format, request)).await
+            Box::pin(watch_websocket::serve(api, context.clone(), &name, &query, format, request))
+                .await
         }
         "watch" => Box::pin(handlers::watch::serve(&api, &context, &name, &query, format)).await,
-        "create" => Box::pin(handlers::create::serve(&api, &context, &RequestBody::read(request).await?, form)).await,
+        "create" => {
+            Box::pin(handlers::create::serve(
+                &api,
+                &context,
+                &RequestBody::read(request).await?,
+                form,
+            ))
+            .await
+        }
         "update" => {
-            Box::pin(handlers::update::serve(&api, &context, &name, &RequestBody::read(request).await?, form)).await
+            Box::pin(handlers::update::serve(
+                &api,
+                &context,
+                &name,
+                &RequestBody::read(request).await?,
+                form,
+            ))
+            .await
         }
         "patch" => {
             Box::pin(handlers::patch::serve(
@@ -217,11 +275,23 @@ async fn dispatch(
             .await
         }
         "delete" => {
-            Box::pin(handlers::delete::serve(&api, &context, &name, &query, &RequestBody::read(request).await?)).await
+            Box::pin(handlers::delete::serve(
+                &api,
+                &context,
+                &name,
+                &query,
+                &RequestBody::read(request).await?,
+            ))
+            .await
         }
         _ => {
-            Box::pin(handlers::delete_collection::serve(&api, &context, &query, &RequestBody::read(request).await?))
-                .await
+            Box::pin(handlers::delete_collection::serve(
+                &api,
+                &context,
+                &query,
+                &RequestBody::read(request).await?,
+            ))
+            .await
         }
     };
     warning::add_kind_warning(answer, &context)
@@ -253,19 +323,24 @@ async fn dispatch_past(
     let (kind, custom) = match resource.kind() {
         Some(kind) if api.config.serves(kind) => (kind, None),
         _ => {
-            let definitions = past.definitions(&format!("{}.{}", resource.plural, resource.group)).await?;
-            let version = custom::by_resource(&definitions, &resource).ok_or_else(Status::no_such_path)?;
+            let definitions =
+                past.definitions(&format!("{}.{}", resource.plural, resource.group)).await?;
+            let version =
+                custom::by_resource(&definitions, &resource).ok_or_else(Status::no_such_path)?;
             (version.kind(), Some(version))
         }
     };
-    if !matches!(resource.subresource, "" | "status") || (!resource.namespace.is_empty() && !kind.namespaced()) {
+    if !matches!(resource.subresource, "" | "status")
+        || (!resource.namespace.is_empty() && !kind.namespaced())
+    {
         return Err(Status::no_such_path());
     }
     let verb = verb(&Method::GET, &resource, &query)?;
     let format = ResponseFormat::of_kind(kind, accept, &query, verb == "watch")?;
     format.form.check(&query)?;
     check_address(&resource, kind, verb)?;
-    let context = Context { custom, ..context(api, identity, kind, resource.namespace, &query, "") };
+    let context =
+        Context { custom, ..context(api, identity, kind, resource.namespace, &query, "") };
     match verb {
         "get" => past.get(&context, resource.name, format).await,
         "list" => past.list(&context, &query, format).await,
@@ -275,11 +350,16 @@ async fn dispatch_past(
 
 /// Refuses a body in CBOR. client-go answers that by going back to JSON.
 fn refuse_cbor(request: &Request) -> Result<(), Status> {
-    let media_type = text(request.headers(), header::CONTENT_TYPE).split(';').next().unwrap_or_default().trim();
+    let media_type =
+        text(request.headers(), header::CONTENT_TYPE).split(';').next().unwrap_or_default().trim();
     match media_type {
         _ if request.body().is_end_stream() => Ok(()),
         cbor::MEDIA_TYPE if request.method() != Method::PATCH => {
-            Err(Status::unsupported_media_type(&["application/json", "application/yaml", handlers::decode::PROTOBUF]))
+            Err(Status::unsupported_media_type(&[
+                "application/json",
+                "application/yaml",
+                handlers::decode::PROTOBUF,
+            ]))
         }
         cbor::APPLY_MEDIA_TYPE => Err(Status::unsupported_media_type(&handlers::patch::PATCHES)),
         _ => Ok(()),
@@ -293,9 +373,16 @@ fn check_address(resource: &Resource<'_>, kind: &Kind, verb: &str) -> Result<(),
         let message = format!("Name parameter invalid: {:?}: {}", resource.name, faults.join(";"));
         return Err(Status::bad_request(message));
     }
-    if kind.namespaced() && resource.namespace.is_empty() && !matches!(verb, "get" | "list" | "watch") {
+    if kind.namespaced()
+        && resource.namespace.is_empty()
+        && !matches!(verb, "get" | "list" | "watch")
+    {
         // The collection of all namespaces exists, for reading. An object outside of a namespace has no path.
-        return Err(if resource.name.is_empty() { Status::method_not_allowed() } else { Status::no_such_path() });
+        return Err(if resource.name.is_empty() {
+            Status::method_not_allowed()
+        } else {
+            Status::no_such_path()
+        });
     }
     Ok(())
 }
@@ -308,7 +395,8 @@ fn context(
     query: &Query,
     user_agent: &str,
 ) -> Context {
-    let timeout = query.timeout.map_or(api.config.request_timeout, |t| t.min(api.config.request_timeout));
+    let timeout =
+        query.timeout.map_or(api.config.request_timeout, |t| t.min(api.config.request_timeout));
     Context {
         identity,
         kind,
@@ -343,7 +431,9 @@ fn no_such_page() -> Response {
 fn verb(method: &Method, resource: &Resource<'_>, query: &Query) -> Result<&'static str, Status> {
     let single = !resource.name.is_empty();
     Ok(match *method {
-        Method::GET if resource.watch || (query.watch && resource.subresource.is_empty()) => "watch",
+        Method::GET if resource.watch || (query.watch && resource.subresource.is_empty()) => {
+            "watch"
+        }
         Method::GET if single => "get",
         Method::GET => "list",
         Method::POST if single != resource.subresource.is_empty() => "create",
@@ -364,5 +454,9 @@ fn manager(query: &Query, user_agent: &str) -> String {
 fn clip_name(name: &str) -> String {
     /// Kubernetes' limit for a field manager.
     const CHARACTERS_MAX: usize = 128;
-    if name.len() <= CHARACTERS_MAX { name.to_owned() } else { name.chars().take(CHARACTERS_MAX).collect() }
+    if name.len() <= CHARACTERS_MAX {
+        name.to_owned()
+    } else {
+        name.chars().take(CHARACTERS_MAX).collect()
+    }
 }

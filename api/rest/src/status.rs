@@ -126,14 +126,30 @@ impl Status {
     /// A webhook's Status with another message. Its code is that of an error, whatever the webhook says.
     pub(crate) fn from_webhook(status: &api_types::meta::Status, message: String) -> Self {
         use StatusReason::{
-            AlreadyExists, BadRequest, Conflict, Forbidden, InternalError, Invalid, NotFound, Unauthorized,
+            AlreadyExists, BadRequest, Conflict, Forbidden, InternalError, Invalid, NotFound,
+            Unauthorized,
         };
-        let known = [AlreadyExists, BadRequest, Conflict, Forbidden, InternalError, Invalid, NotFound, Unauthorized];
-        let reason =
-            known.into_iter().find(|reason| status.reason() == reason.as_str()).unwrap_or(StatusReason::Unknown);
+        let known = [
+            AlreadyExists,
+            BadRequest,
+            Conflict,
+            Forbidden,
+            InternalError,
+            Invalid,
+            NotFound,
+            Unauthorized,
+        ];
+        let reason = known
+            .into_iter()
+            .find(|reason| status.reason() == reason.as_str())
+            .unwrap_or(StatusReason::Unknown);
         let code = status.code().unwrap_or_default().clamp(400, 599) as u16;
         Self {
-            details: api_types::View::json(status.details()).as_object().cloned().unwrap_or_default().into(),
+            details: api_types::View::json(status.details())
+                .as_object()
+                .cloned()
+                .unwrap_or_default()
+                .into(),
             ..Self::new(code, reason, message)
         }
     }
@@ -182,7 +198,8 @@ impl Status {
 
     /// 404 for an object.
     pub fn not_found(kind: &Kind, name: &str) -> Self {
-        Self::new(404, StatusReason::NotFound, format!("{} {name:?} not found", resource(kind))).of(kind, name)
+        Self::new(404, StatusReason::NotFound, format!("{} {name:?} not found", resource(kind)))
+            .of(kind, name)
     }
 
     /// 404 for a path.
@@ -201,20 +218,26 @@ impl Status {
 
     /// 409: it exists.
     pub fn already_exists(kind: &Kind, name: &str) -> Self {
-        Self::new(409, StatusReason::AlreadyExists, format!("{} {name:?} already exists", resource(kind)))
-            .of(kind, name)
+        Self::new(
+            409,
+            StatusReason::AlreadyExists,
+            format!("{} {name:?} already exists", resource(kind)),
+        )
+        .of(kind, name)
     }
 
     /// 409: every name that was generated is taken.
     pub(crate) fn no_unique_name(kind: &Kind, name: &str) -> Self {
         let Self { message, .. } = Self::already_exists(kind, name);
-        let message = format!("{message}, the server was not able to generate a unique name for the object");
+        let message =
+            format!("{message}, the server was not able to generate a unique name for the object");
         Self { message, ..Self::already_exists(kind, name) }.retry_after(1)
     }
 
     /// 409: it has changed, or is another one.
     pub fn conflict(kind: &Kind, name: &str, why: &str) -> Self {
-        let message = format!("Operation cannot be fulfilled on {} {name:?}: {why}", resource(kind));
+        let message =
+            format!("Operation cannot be fulfilled on {} {name:?}: {why}", resource(kind));
         Self::new(409, StatusReason::Conflict, message).of(kind, name)
     }
 
@@ -229,7 +252,11 @@ impl Status {
 
     /// 409: a delete's precondition does not hold. Kubernetes names the kind here, not the resource.
     pub fn precondition(kind: &Kind, name: &str, why: &str) -> Self {
-        let dotted = if kind.group.is_empty() { kind.kind.to_owned() } else { format!("{}.{}", kind.kind, kind.group) };
+        let dotted = if kind.group.is_empty() {
+            kind.kind.to_owned()
+        } else {
+            format!("{}.{}", kind.kind, kind.group)
+        };
         let message = format!("Operation cannot be fulfilled on {dotted} {name:?}: {why}");
         let mut status = Self::new(409, StatusReason::Conflict, message).of(kind, name);
         status.details.insert("kind".to_owned(), kind.kind.into());
@@ -244,14 +271,21 @@ impl Status {
 
     /// 409 of server-side apply.
     pub fn apply_conflicts(conflicts: &[api_schema::apply::Conflict], message: String) -> Self {
-        conflicts.iter().fold(Self::new(409, StatusReason::Conflict, message), |status, conflict| {
-            status.cause("FieldManagerConflict", &conflict.message(), &conflict.field)
-        })
+        conflicts.iter().fold(
+            Self::new(409, StatusReason::Conflict, message),
+            |status, conflict| {
+                status.cause("FieldManagerConflict", &conflict.message(), &conflict.field)
+            },
+        )
     }
 
     /// 422 with all findings of validation.
     pub fn invalid(kind: &Kind, name: &str, causes: &Causes) -> Self {
-        let dotted = if kind.group.is_empty() { kind.kind.to_owned() } else { format!("{}.{}", kind.kind, kind.group) };
+        let dotted = if kind.group.is_empty() {
+            kind.kind.to_owned()
+        } else {
+            format!("{}.{}", kind.kind, kind.group)
+        };
         let message = format!("{dotted} {name:?} is invalid: {}", listed(causes));
         let mut status = Self::new(422, StatusReason::Invalid, message).of(kind, name);
         status.details.insert("kind".to_owned(), kind.kind.into());
@@ -272,13 +306,18 @@ impl Status {
     }
 
     fn causes(self, causes: &[Cause]) -> Self {
-        causes.iter().fold(self, |status, cause| status.cause(cause.reason.as_str(), &cause.message, &cause.field))
+        causes.iter().fold(self, |status, cause| {
+            status.cause(cause.reason.as_str(), &cause.message, &cause.field)
+        })
     }
 
     /// 422 for invalid options: `ListOptions`, `PatchOptions` …
     pub fn invalid_options(kind: &str, causes: &[Cause]) -> Self {
-        let mut status =
-            Self::new(422, StatusReason::Invalid, format!("{kind}.meta.k8s.io \"\" is invalid: {}", listed(causes)));
+        let mut status = Self::new(
+            422,
+            StatusReason::Invalid,
+            format!("{kind}.meta.k8s.io \"\" is invalid: {}", listed(causes)),
+        );
         status.details.insert("group".to_owned(), "meta.k8s.io".into());
         status.details.insert("kind".to_owned(), kind.into());
         status.causes(causes)
@@ -301,8 +340,12 @@ impl Status {
 
     /// 403 for an object.
     pub fn forbidden(kind: &Kind, name: &str, why: &str) -> Self {
-        Self::new(403, StatusReason::Forbidden, format!("{} {name:?} is forbidden: {why}", resource(kind)))
-            .of(kind, name)
+        Self::new(
+            403,
+            StatusReason::Forbidden,
+            format!("{} {name:?} is forbidden: {why}", resource(kind)),
+        )
+        .of(kind, name)
     }
 
     /// 403 in Kubernetes' words for a request that its user may not make.
@@ -312,9 +355,15 @@ impl Status {
 
     /// 403 because the namespace is being deleted.
     pub fn namespace_terminating(kind: &Kind, name: &str, namespace: &str) -> Self {
-        let why = format!("unable to create new content in namespace {namespace} because it is being terminated");
+        let why = format!(
+            "unable to create new content in namespace {namespace} because it is being terminated"
+        );
         let message = format!("namespace {namespace} is being terminated");
-        Self::forbidden(kind, name, &why).cause(NAMESPACE_TERMINATING, &message, "metadata.namespace")
+        Self::forbidden(kind, name, &why).cause(
+            NAMESPACE_TERMINATING,
+            &message,
+            "metadata.namespace",
+        )
     }
 
     /// Whether it was refused because the namespace is being deleted.
@@ -334,9 +383,12 @@ impl Status {
 
     /// 406 for the form of a list for one object, or the reverse. Kubernetes names its Go type here.
     pub(crate) fn no_such_form(asked: &str, found: &str, kind: &Kind, suffix: &str) -> Self {
-        let package = kind.group.split('.').next().filter(|group| !group.is_empty()).unwrap_or("core");
-        let message =
-            format!("you requested {asked}, but the requested object is {found} (*{package}.{}{suffix})", kind.kind);
+        let package =
+            kind.group.split('.').next().filter(|group| !group.is_empty()).unwrap_or("core");
+        let message = format!(
+            "you requested {asked}, but the requested object is {found} (*{package}.{}{suffix})",
+            kind.kind
+        );
         Self::new(406, StatusReason::NotAcceptable, message)
     }
 
@@ -353,7 +405,11 @@ impl Status {
 
     /// 413.
     pub fn too_large(limit: usize) -> Self {
-        Self::new(413, StatusReason::RequestEntityTooLarge, format!("Request entity too large: limit is {limit}"))
+        Self::new(
+            413,
+            StatusReason::RequestEntityTooLarge,
+            format!("Request entity too large: limit is {limit}"),
+        )
     }
 
     /// 415.
@@ -399,35 +455,48 @@ impl Status {
 
     /// 504 for a revision that this member has not reached.
     pub fn revision_too_large(requested: u64, current: u64) -> Self {
-        let message = format!("Timeout: Too large resource version: {requested}, current: {current}");
-        Self::timeout(message).cause("ResourceVersionTooLarge", "Too large resource version", "").retry_after(1)
+        let message =
+            format!("Timeout: Too large resource version: {requested}, current: {current}");
+        Self::timeout(message)
+            .cause("ResourceVersionTooLarge", "Too large resource version", "")
+            .retry_after(1)
     }
 
     /// The response to a failed proposal. Clients repeat every request with a `Retry-After`, POST and PATCH too.
     pub(crate) fn from_propose_error(error: &ProposeError) -> Self {
-        let late = || Self::timeout(format!("request did not complete within the allotted timeout: {error}"));
+        let late = || {
+            Self::timeout(format!("request did not complete within the allotted timeout: {error}"))
+        };
         match error {
             ProposeError::NotApplied(rejection) => match rejection {
                 Rejection::Stopping(why) => Self::unavailable(format!("cannot write: {why}")),
                 Rejection::DeadlineExceeded => late(),
                 // Kubernetes has no reason for a full disk. The code is WebDAV's, and clients take it as an error of the server.
-                Rejection::ReadOnly(_) => Self::new(507, StatusReason::InsufficientStorage, error.to_string()),
-                Rejection::TooLarge { .. } => Self::new(413, StatusReason::RequestEntityTooLarge, error.to_string()),
+                Rejection::ReadOnly(_) => {
+                    Self::new(507, StatusReason::InsufficientStorage, error.to_string())
+                }
+                Rejection::TooLarge { .. } => {
+                    Self::new(413, StatusReason::RequestEntityTooLarge, error.to_string())
+                }
             },
-            ProposeError::OutcomeUnknown(Interruption::DeadlineExceeded | Interruption::Stopping(_)) => {
-                late().of_write(WriteFailure::OutcomeUnknown)
-            }
+            ProposeError::OutcomeUnknown(
+                Interruption::DeadlineExceeded | Interruption::Stopping(_),
+            ) => late().of_write(WriteFailure::OutcomeUnknown),
         }
     }
 
     /// The response to a failed read.
     pub(crate) fn from_read_error(error: &ReadError, requested: Option<u64>) -> Self {
         match (error, requested) {
-            (ReadError::DeadlineExceeded { current }, Some(requested)) => Self::revision_too_large(requested, *current),
-            (ReadError::DeadlineExceeded { .. }, None) => {
-                Self::timeout(format!("request did not complete within the allotted timeout: {error}"))
+            (ReadError::DeadlineExceeded { current }, Some(requested)) => {
+                Self::revision_too_large(requested, *current)
             }
-            (ReadError::Compacted { .. }, _) => Self::expired("The resourceVersion for the provided list is too old."),
+            (ReadError::DeadlineExceeded { .. }, None) => Self::timeout(format!(
+                "request did not complete within the allotted timeout: {error}"
+            )),
+            (ReadError::Compacted { .. }, _) => {
+                Self::expired("The resourceVersion for the provided list is too old.")
+            }
             (ReadError::Stopping(why), _) => Self::unavailable(format!("cannot read: {why}")),
         }
     }
@@ -437,8 +506,12 @@ impl Status {
     pub(crate) fn authenticating(error: &ReadError) -> Self {
         let message = format!("cannot authenticate the bearer token: {error}");
         match error {
-            ReadError::DeadlineExceeded { .. } => Self::new(503, StatusReason::ServiceUnavailable, message),
-            ReadError::Stopping(why) => Self::unavailable(format!("cannot authenticate the bearer token: {why}")),
+            ReadError::DeadlineExceeded { .. } => {
+                Self::new(503, StatusReason::ServiceUnavailable, message)
+            }
+            ReadError::Stopping(why) => {
+                Self::unavailable(format!("cannot authenticate the bearer token: {why}"))
+            }
             ReadError::Compacted { .. } => Self::unavailable(message),
         }
     }
@@ -463,8 +536,10 @@ impl Status {
                 Self::conflict(kind, name, "the request is from the controllers of a former leader")
                     .of_write(WriteFailure::StaleEpoch)
             }
-            Refusal::OutcomeUnknown => Self::timeout("the outcome of the request is unknown: it may have been applied")
-                .of_write(WriteFailure::OutcomeUnknown),
+            Refusal::OutcomeUnknown => {
+                Self::timeout("the outcome of the request is unknown: it may have been applied")
+                    .of_write(WriteFailure::OutcomeUnknown)
+            }
             other => Self::internal(other),
         }
     }
@@ -500,16 +575,24 @@ fn listed(causes: &[Cause]) -> String {
 
 /// `pods`, `deployments.apps`
 pub(crate) fn resource(kind: &Kind) -> String {
-    if kind.group.is_empty() { kind.plural.to_owned() } else { format!("{}.{}", kind.plural, kind.group) }
+    if kind.group.is_empty() {
+        kind.plural.to_owned()
+    } else {
+        format!("{}.{}", kind.plural, kind.group)
+    }
 }
 
 impl From<api_memory::NoRoom> for Status {
     fn from(refusal: api_memory::NoRoom) -> Self {
         match refusal {
-            api_memory::NoRoom::Busy => Self::too_many_requests(&format!("Too many requests: {refusal}"), Some(1)),
-            api_memory::NoRoom::TooLarge => {
-                Self::new(413, StatusReason::RequestEntityTooLarge, format!("Request entity too large: {refusal}"))
+            api_memory::NoRoom::Busy => {
+                Self::too_many_requests(&format!("Too many requests: {refusal}"), Some(1))
             }
+            api_memory::NoRoom::TooLarge => Self::new(
+                413,
+                StatusReason::RequestEntityTooLarge,
+                format!("Request entity too large: {refusal}"),
+            ),
         }
     }
 }
@@ -544,26 +627,36 @@ mod tests {
     fn retry_advice(status: Status) -> (u16, &'static str, Option<u64>) {
         let (code, reason) = (status.code, status.reason.as_str());
         let response = status.into_response();
-        let seconds = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let seconds = response
+            .headers()
+            .get(header::RETRY_AFTER)
+            .and_then(|value| value.to_str().ok()?.parse().ok());
         // As `checkWait` in its `rest/with_retry.go`.
         (code, reason, seconds.filter(|_| code == 429 || code >= 500))
     }
 
     #[test]
     fn only_a_write_that_was_not_applied_is_sent_again() {
-        let check = |error: ProposeError, expected: (u16, &str, Option<u64>), write: Option<WriteFailure>| {
+        let check = |error: ProposeError,
+                     expected: (u16, &str, Option<u64>),
+                     write: Option<WriteFailure>| {
             let status = Status::from_propose_error(&error);
             assert_eq!(status.write, write, "{error}");
             assert_eq!(retry_advice(status), expected, "{error}");
         };
         let why = || "the member is stopping".to_owned();
-        let refusal = WriteRefusal { reason: RefusalReason::NoSpace, message: "the disk is full".to_owned() };
-        let not_applied = |rejection, expected| check(ProposeError::NotApplied(rejection), expected, None);
+        let refusal =
+            WriteRefusal { reason: RefusalReason::NoSpace, message: "the disk is full".to_owned() };
+        let not_applied =
+            |rejection, expected| check(ProposeError::NotApplied(rejection), expected, None);
         not_applied(Rejection::Stopping(why()), (503, "ServiceUnavailable", Some(1)));
         // Each of ten attempts would wait for a whole deadline.
         not_applied(Rejection::DeadlineExceeded, (504, "Timeout", None));
         not_applied(Rejection::ReadOnly(refusal), (507, "InsufficientStorage", None));
-        not_applied(Rejection::TooLarge { bytes: 2, limit: 1 }, (413, "RequestEntityTooLarge", None));
+        not_applied(
+            Rejection::TooLarge { bytes: 2, limit: 1 },
+            (413, "RequestEntityTooLarge", None),
+        );
         let unknown = |interruption| {
             let write = Some(WriteFailure::OutcomeUnknown);
             check(ProposeError::OutcomeUnknown(interruption), (504, "Timeout", None), write);
@@ -581,7 +674,11 @@ mod tests {
             assert_eq!(retry_advice(status), (expected.0, expected.1, None), "{refusal}");
         };
         check(Refusal::Conflict { mod_revision: 4 }, (409, "Conflict"), None);
-        check(Refusal::StaleEpoch { current: 4 }, (409, "Conflict"), Some(WriteFailure::StaleEpoch));
+        check(
+            Refusal::StaleEpoch { current: 4 },
+            (409, "Conflict"),
+            Some(WriteFailure::StaleEpoch),
+        );
         check(Refusal::OutcomeUnknown, (504, "Timeout"), Some(WriteFailure::OutcomeUnknown));
     }
 
@@ -589,7 +686,11 @@ mod tests {
     fn a_read_is_sent_again_where_another_member_may_answer() {
         let stopping = || "the member is stopping".to_owned();
         let reading = |error: ReadError, requested, expected: (u16, &str, Option<u64>)| {
-            assert_eq!(retry_advice(Status::from_read_error(&error, requested)), expected, "{error}");
+            assert_eq!(
+                retry_advice(Status::from_read_error(&error, requested)),
+                expected,
+                "{error}"
+            );
         };
         reading(ReadError::Stopping(stopping()), None, (503, "ServiceUnavailable", Some(1)));
         reading(ReadError::DeadlineExceeded { current: 4 }, None, (504, "Timeout", None));

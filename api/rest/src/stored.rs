@@ -11,14 +11,26 @@ use crate::{Status, service_allocator};
 ///
 /// # Errors
 /// When the object has no metadata.
-pub fn payload(kind: &Kind, key: &str, object: &Value, keyring: &dyn Keyring) -> Result<Payload, Status> {
-    Ok(codec::serialize_unlimited(kind, object, codec::Undecoded::default())?.payload(kind, key.as_bytes(), keyring))
+pub fn payload(
+    kind: &Kind,
+    key: &str,
+    object: &Value,
+    keyring: &dyn Keyring,
+) -> Result<Payload, Status> {
+    Ok(codec::serialize_unlimited(kind, object, codec::Undecoded::default())?.payload(
+        kind,
+        key.as_bytes(),
+        keyring,
+    ))
 }
 
 /// The keys and values that hold a Service's addresses and node ports. `uid` makes those of IPAddresses.
 ///
 /// # Errors
 /// When an IPAddress cannot be encoded.
-pub fn allocations(service: &Value, uid: &dyn Fn() -> String) -> Result<Vec<(String, Payload)>, Status> {
+pub fn allocations(
+    service: &Value,
+    uid: &dyn Fn() -> String,
+) -> Result<Vec<(String, Payload)>, Status> {
     service_allocator::entries_of(service, uid)
 }

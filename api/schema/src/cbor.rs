@@ -123,7 +123,8 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn take(&mut self, length: u64) -> Result<&'a [u8], String> {
-        let split = usize::try_from(length).ok().and_then(|length| self.rest.split_at_checked(length));
+        let split =
+            usize::try_from(length).ok().and_then(|length| self.rest.split_at_checked(length));
         let (taken, rest) = split.ok_or("unexpected end")?;
         self.rest = rest;
         Ok(taken)
@@ -134,9 +135,11 @@ impl<'a> Reader<'a> {
         let initial = self.take(1)?[0];
         let argument = match initial & 0x1f {
             info @ 0..24 => Some(info.into()),
-            info @ 24..28 => {
-                Some(self.take(1 << (info - 24))?.iter().fold(0_u64, |all, byte| (all << 8) | u64::from(*byte)))
-            }
+            info @ 24..28 => Some(
+                self.take(1 << (info - 24))?
+                    .iter()
+                    .fold(0_u64, |all, byte| (all << 8) | u64::from(*byte)),
+            ),
             31 => None,
             _ => return Err(format!("invalid initial byte {initial:#x}")),
         };
@@ -166,14 +169,16 @@ impl<'a> Reader<'a> {
         if depth >= DEPTH_MAX && matches!(major, ARRAY | MAP | TAG) {
             return Err("exceeded max depth".to_owned());
         }
-        let integer = |number: u64| i64::try_from(number).map_err(|_| "an integer overflows 64 bits".to_owned());
+        let integer = |number: u64| {
+            i64::try_from(number).map_err(|_| "an integer overflows 64 bits".to_owned())
+        };
         Ok(match (major, argument) {
             (UNSIGNED, Some(number)) => integer(number)?.into(),
             (NEGATIVE, Some(number)) => (-1 - integer(number)?).into(),
             (BYTES, length) => text_of(&self.string(major, length)?, encoding).into(),
-            (TEXT, length) => {
-                String::from_utf8(self.string(major, length)?).map_err(|_| "invalid UTF-8 string")?.into()
-            }
+            (TEXT, length) => String::from_utf8(self.string(major, length)?)
+                .map_err(|_| "invalid UTF-8 string")?
+                .into(),
             (ARRAY, length) => {
                 let mut items = Vec::new();
                 while self.has_more(length, items.len()) {
@@ -182,9 +187,14 @@ impl<'a> Reader<'a> {
                 Value::Array(items)
             }
             (MAP, length) => Value::Object(self.fields(length, depth + 1, encoding)?),
-            (TAG, Some(tag)) if BIGNUMS.contains(&tag) => return Err("bignums are not allowed".to_owned()),
+            (TAG, Some(tag)) if BIGNUMS.contains(&tag) => {
+                return Err("bignums are not allowed".to_owned());
+            }
             (TAG, Some(EPOCH_TIME)) => {
-                let us = self.value(depth + 1, None)?.as_i64().and_then(|seconds| seconds.checked_mul(1_000_000));
+                let us = self
+                    .value(depth + 1, None)?
+                    .as_i64()
+                    .and_then(|seconds| seconds.checked_mul(1_000_000));
                 api_types::time::rfc3339(us.ok_or("a time must be whole seconds")?).into()
             }
             (TAG, Some(tag @ AS_BASE64_URL..=AS_HEX)) => self.value(depth + 1, Some(tag))?,
@@ -193,10 +203,17 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn fields(&mut self, length: Option<u64>, depth: usize, encoding: Option<u64>) -> Result<Map, String> {
+    fn fields(
+        &mut self,
+        length: Option<u64>,
+        depth: usize,
+        encoding: Option<u64>,
+    ) -> Result<Map, String> {
         let mut fields = Map::new();
         while self.has_more(length, fields.len()) {
-            let Value::String(name) = self.value(depth, encoding)? else { return Err("a key is no string".to_owned()) };
+            let Value::String(name) = self.value(depth, encoding)? else {
+                return Err("a key is no string".to_owned());
+            };
             if fields.insert(name.clone(), self.value(depth, encoding)?).is_some() {
                 return Err(format!("found duplicate map key {:?}", clipped(&name)));
             }
@@ -211,7 +228,9 @@ impl<'a> Reader<'a> {
         let mut whole = Vec::new();
         while self.has_more(None, 0) {
             match self.head()? {
-                (initial, Some(length)) if initial >> 5 == major => whole.extend_from_slice(self.take(length)?),
+                (initial, Some(length)) if initial >> 5 == major => {
+                    whole.extend_from_slice(self.take(length)?)
+                }
                 _ => return Err("a chunk of a string is of another type".to_owned()),
             }
         }
@@ -249,7 +268,9 @@ fn simple(initial: u8, bits: u64) -> Result<Value, String> {
         FLOAT_64 => f64::from_bits(bits),
         _ => return Err(format!("invalid initial byte {initial:#x}")),
     };
-    Number::from_f64(float).map(Value::Number).ok_or_else(|| "NaN and infinity are not allowed".to_owned())
+    Number::from_f64(float)
+        .map(Value::Number)
+        .ok_or_else(|| "NaN and infinity are not allowed".to_owned())
 }
 
 #[cfg(test)]
@@ -259,8 +280,10 @@ mod tests {
     use super::*;
 
     fn of_hex(hex: &str) -> Result<Value, String> {
-        let bytes: Vec<u8> =
-            (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect();
+        let bytes: Vec<u8> = (0..hex.len())
+            .step_by(2)
+            .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
+            .collect();
         parse(&bytes).map(|parsed| parsed.value)
     }
 

@@ -56,7 +56,9 @@ impl TypeError {
     /// The message of Kubernetes' converter from maps, where it differs from the decoder's. Elsewhere the decoder's is better,
     /// because it names the field.
     pub(crate) fn of_conversion(&self) -> Option<String> {
-        self.collection.map(|CollectionMismatch { wanted, found }| format!("cannot restore {wanted} from {found}"))
+        self.collection.map(|CollectionMismatch { wanted, found }| {
+            format!("cannot restore {wanted} from {found}")
+        })
     }
 }
 
@@ -110,7 +112,9 @@ impl Mismatch<'_> {
                 Some(owner) => {
                     let path: Vec<&str> = self.path.into_iter().rev().collect();
                     let path = path.join(".");
-                    format!("json: cannot unmarshal {found} into Go struct field {owner}.{path} of type {wanted}")
+                    format!(
+                        "json: cannot unmarshal {found} into Go struct field {owner}.{path} of type {wanted}"
+                    )
                 }
             },
         };
@@ -126,7 +130,11 @@ struct Checker<'a> {
 }
 
 impl<'a> Checker<'a> {
-    fn structure(&mut self, definition: &'a Definition, value: &mut Value) -> Result<(), Mismatch<'a>> {
+    fn structure(
+        &mut self,
+        definition: &'a Definition,
+        value: &mut Value,
+    ) -> Result<(), Mismatch<'a>> {
         let Value::Object(map) = value else { return Err(mismatch(value, definition.go_name())) };
         let mut failure = None;
         let mut stray = false;
@@ -159,7 +167,9 @@ impl<'a> Checker<'a> {
             return Err(failure);
         }
         if stray {
-            let stays = |field: &Field, value: &Value| self.empty_values == EmptyValues::Kept || !field.hides(value);
+            let stays = |field: &Field, value: &Value| {
+                self.empty_values == EmptyValues::Kept || !field.hides(value)
+            };
             map.retain(|name, value| {
                 !value.is_null() && definition.field(name).is_some_and(|field| stays(field, value))
             });
@@ -199,9 +209,13 @@ impl<'a> Checker<'a> {
             | (Type::Boolean, Value::Bool(_))
             | (Type::Number, Value::Number(_)) => Ok(()),
             (Type::Int64, Value::Number(number)) if number.is_i64() => Ok(()),
-            (Type::Int32 | Type::IntOrString, Value::Number(number)) if fits_int32(number) => Ok(()),
+            (Type::Int32 | Type::IntOrString, Value::Number(number)) if fits_int32(number) => {
+                Ok(())
+            }
             (Type::Struct(index), _) => self.structure(self.definitions.at(*index), value),
-            (Type::Either(index, _), Value::Object(_)) => self.structure(self.definitions.at(*index), value),
+            (Type::Either(index, _), Value::Object(_)) => {
+                self.structure(self.definitions.at(*index), value)
+            }
             (Type::Either(_, other), _) => self.value(other, value),
             (Type::List(inner), Value::Array(items)) => self.list(inner, items),
             (Type::Map(inner), Value::Object(map)) => self.map(inner, map),
@@ -253,7 +267,9 @@ fn fits_int32(number: &api_json::Number) -> bool {
 fn mismatch<'a>(value: &Value, wanted: &str) -> Mismatch<'a> {
     let found = match value {
         // Only numbers that a number was wanted for are quoted.
-        Value::Number(number) if wanted.starts_with("int") || wanted.starts_with("float") => format!("number {number}"),
+        Value::Number(number) if wanted.starts_with("int") || wanted.starts_with("float") => {
+            format!("number {number}")
+        }
         _ => kind_of(value).to_owned(),
     };
     Mismatch {
@@ -265,7 +281,12 @@ fn mismatch<'a>(value: &Value, wanted: &str) -> Mismatch<'a> {
 }
 
 fn other<'a>(message: impl Into<String>) -> Mismatch<'a> {
-    Mismatch { reason: Reason::Other(message.into()), collection: None, owner: None, path: Vec::new() }
+    Mismatch {
+        reason: Reason::Other(message.into()),
+        collection: None,
+        owner: None,
+        path: Vec::new(),
+    }
 }
 
 fn time<'a>(text: &mut Text, precision: Precision) -> Result<(), Mismatch<'a>> {
@@ -383,7 +404,9 @@ mod tests {
     #[test]
     fn another_type_is_refused_in_gos_words() {
         let check = |object: Value, expected: &str| {
-            let error = shape(deployment(), &mut object.clone(), EmptyValues::Dropped).unwrap_err().to_string();
+            let error = shape(deployment(), &mut object.clone(), EmptyValues::Dropped)
+                .unwrap_err()
+                .to_string();
             assert_eq!(error, expected, "{object}");
         };
         let field = |rest: &str| format!("json: cannot unmarshal {rest}");
@@ -397,16 +420,23 @@ mod tests {
         );
         check(
             json!({"spec": {"replicas": 3_000_000_000_i64}}),
-            &field("number 3000000000 into Go struct field DeploymentSpec.spec.replicas of type int32"),
+            &field(
+                "number 3000000000 into Go struct field DeploymentSpec.spec.replicas of type int32",
+            ),
         );
         check(
             json!({"metadata": {"labels": {"a": 1}}}),
             &field("number into Go struct field ObjectMeta.metadata.labels of type string"),
         );
-        check(json!({"metadata": []}), &field("array into Go struct field Deployment.metadata of type v1.ObjectMeta"));
+        check(
+            json!({"metadata": []}),
+            &field("array into Go struct field Deployment.metadata of type v1.ObjectMeta"),
+        );
         check(
             json!({"spec": {"template": {"spec": {"containers": {}}}}}),
-            &field("object into Go struct field PodSpec.spec.template.spec.containers of type []v1.Container"),
+            &field(
+                "object into Go struct field PodSpec.spec.template.spec.containers of type []v1.Container",
+            ),
         );
         check(
             json!({"spec": {"template": {"spec": {"imagePullSecrets": ["a"]}}}}),
@@ -416,7 +446,9 @@ mod tests {
         );
         check(
             pod_with(json!({"env": [{"name": "a", "value": 3}]})),
-            &field("number into Go struct field EnvVar.spec.template.spec.containers.env.value of type string"),
+            &field(
+                "number into Go struct field EnvVar.spec.template.spec.containers.env.value of type string",
+            ),
         );
         check(
             pod_with(json!({"livenessProbe": {"httpGet": {"port": {}}}})),
@@ -433,9 +465,13 @@ mod tests {
 
     #[test]
     fn quantities_times_and_bytes_become_canonical() {
-        let mut object = pod_with(json!({"name": "c", "resources": {"limits": {"cpu": 1, "memory": "1024Mi"}}}));
+        let mut object =
+            pod_with(json!({"name": "c", "resources": {"limits": {"cpu": 1, "memory": "1024Mi"}}}));
         object["metadata"] = json!({"creationTimestamp": "2024-01-01T01:00:00+01:00"});
-        assert_eq!(shape(deployment(), &mut object, EmptyValues::Dropped).unwrap(), Vec::<String>::new());
+        assert_eq!(
+            shape(deployment(), &mut object, EmptyValues::Dropped).unwrap(),
+            Vec::<String>::new()
+        );
         assert_eq!(object["metadata"]["creationTimestamp"], "2024-01-01T00:00:00Z");
         let container = &object["spec"]["template"]["spec"]["containers"][0];
         assert_eq!(container["resources"]["limits"], json!({"cpu": "1", "memory": "1Gi"}));
@@ -444,8 +480,9 @@ mod tests {
         let mut object = json!({"data": {"a": "YWJj\nYWJj", "b": null}});
         shape(secret, &mut object, EmptyValues::Dropped).unwrap();
         assert_eq!(object["data"], json!({"a": "YWJjYWJj", "b": ""}));
-        let error =
-            shape(secret, &mut json!({"data": {"a": "not base64"}}), EmptyValues::Dropped).unwrap_err().to_string();
+        let error = shape(secret, &mut json!({"data": {"a": "not base64"}}), EmptyValues::Dropped)
+            .unwrap_err()
+            .to_string();
         assert_eq!(error, "illegal base64 data at input byte 3");
     }
 }

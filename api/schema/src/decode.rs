@@ -86,7 +86,10 @@ pub fn unrecognized(kind: &str, body: &[u8], error: &ParseError) -> String {
     match error {
         ParseError::Yaml(why) => format!("{unrecognized}: {why}"),
         ParseError::Json(why) => {
-            format!("{unrecognized}: couldn't get version/kind; json parse error: {why} ({})", summary_of(body))
+            format!(
+                "{unrecognized}: couldn't get version/kind; json parse error: {why} ({})",
+                summary_of(body)
+            )
         }
     }
 }
@@ -163,14 +166,17 @@ pub fn report_strays(
     }
     // Kubernetes does not look into what it does not know, but in YAML, which it reads once more for the duplicates.
     let inside = |path: &str, field: &String| {
-        path.strip_prefix(field.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
+        path.strip_prefix(field.as_str())
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
     };
     let counts = |duplicate: &&Duplicate| match duplicate {
         Duplicate::Path(path) => !unknown.iter().any(|field| inside(path, field)),
         Duplicate::Line(..) => true,
     };
-    let (lines, paths): (Vec<&Duplicate>, Vec<&Duplicate>) =
-        duplicates.iter().filter(counts).partition(|duplicate| matches!(duplicate, Duplicate::Line(..)));
+    let (lines, paths): (Vec<&Duplicate>, Vec<&Duplicate>) = duplicates
+        .iter()
+        .filter(counts)
+        .partition(|duplicate| matches!(duplicate, Duplicate::Line(..)));
     let mut findings: Vec<String> = if validation == FieldValidation::Strict && !lines.is_empty() {
         vec![set_twice(lines)]
     } else {
@@ -195,7 +201,8 @@ fn keep_managed_fields_reset(metadata: &mut Value) {
 
 /// What Go's reader of YAML says where fields are there twice.
 pub fn set_twice<'a>(duplicates: impl IntoIterator<Item = &'a Duplicate>) -> String {
-    let lines: String = duplicates.into_iter().map(|duplicate| format!("\n  {duplicate}")).collect();
+    let lines: String =
+        duplicates.into_iter().map(|duplicate| format!("\n  {duplicate}")).collect();
     format!("yaml: unmarshal errors:{lines}")
 }
 
@@ -203,7 +210,8 @@ pub fn set_twice<'a>(duplicates: impl IntoIterator<Item = &'a Duplicate>) -> Str
 mod tests {
     use super::*;
 
-    const BODY: &[u8] = br#"{"kind":"Pod","spec":{"foo":{"a":1,"a":2},"nodeName":"a","nodeName":"b"}}"#;
+    const BODY: &[u8] =
+        br#"{"kind":"Pod","spec":{"foo":{"a":1,"a":2},"nodeName":"a","nodeName":"b"}}"#;
 
     fn pod() -> Schema<'static> {
         Schema::named("io.k8s.api.core.v1.Pod").unwrap()
@@ -212,11 +220,15 @@ mod tests {
     #[test]
     fn strays_are_dropped_and_spoken_of_as_asked() {
         let decoded = decode(pod(), BODY, Format::Json, FieldValidation::Warn).unwrap();
-        let expected =
-            json!({"kind": "Pod", "metadata": {}, "spec": {"nodeName": "b", "containers": null}, "status": {}});
+        let expected = json!({"kind": "Pod", "metadata": {}, "spec": {"nodeName": "b", "containers": null}, "status": {}});
         assert_eq!(decoded.object, expected);
-        assert_eq!(decoded.warnings, ["unknown field \"spec.foo\"", "duplicate field \"spec.nodeName\""]);
-        assert!(decode(pod(), BODY, Format::Json, FieldValidation::Ignore).unwrap().warnings.is_empty());
+        assert_eq!(
+            decoded.warnings,
+            ["unknown field \"spec.foo\"", "duplicate field \"spec.nodeName\""]
+        );
+        assert!(
+            decode(pod(), BODY, Format::Json, FieldValidation::Ignore).unwrap().warnings.is_empty()
+        );
         let error = decode(pod(), BODY, Format::Json, FieldValidation::Strict).unwrap_err();
         assert_eq!(
             error.of_kind("v1", "Pod"),
@@ -230,16 +242,26 @@ mod tests {
             (r#"{"metadata":{"labels":"a"}}"#, "cannot restore map from string"),
             (r#"{"spec":{"containers":{}}}"#, "cannot restore slice from map"),
         ] {
-            let error = decode(pod(), body.as_bytes(), Format::Json, FieldValidation::Warn).unwrap_err();
+            let error =
+                decode(pod(), body.as_bytes(), Format::Json, FieldValidation::Warn).unwrap_err();
             assert_eq!(error.of_conversion(), expected);
         }
     }
 
     #[test]
     fn both_formats_are_read() {
-        let yaml = decode(pod(), b"kind: Pod\nspec:\n  nodeName: b\n", Format::Yaml, FieldValidation::Strict).unwrap();
+        let yaml = decode(
+            pod(),
+            b"kind: Pod\nspec:\n  nodeName: b\n",
+            Format::Yaml,
+            FieldValidation::Strict,
+        )
+        .unwrap();
         assert_eq!(yaml.object["spec"]["nodeName"], "b");
-        assert!(matches!(decode(pod(), b"{", Format::Json, FieldValidation::Warn), Err(DecodeError::Syntax(_))));
+        assert!(matches!(
+            decode(pod(), b"{", Format::Json, FieldValidation::Warn),
+            Err(DecodeError::Syntax(_))
+        ));
         assert!(matches!(
             decode(pod(), b"{\"spec\":1}", Format::Json, FieldValidation::Warn),
             Err(DecodeError::Type(_))

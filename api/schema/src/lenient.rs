@@ -47,15 +47,23 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        visitor.visit_seq(SeqDeserializer::new(self.0.as_array().into_iter().flatten().map(Lenient)))
+        visitor
+            .visit_seq(SeqDeserializer::new(self.0.as_array().into_iter().flatten().map(Lenient)))
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         let fields = self.0.as_object().into_iter().flatten();
-        visitor.visit_map(MapDeserializer::new(fields.map(|(name, value)| (name.as_str(), Lenient(value)))))
+        visitor.visit_map(MapDeserializer::new(
+            fields.map(|(name, value)| (name.as_str(), Lenient(value))),
+        ))
     }
 
-    fn deserialize_struct<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value> {
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        _: &[&str],
+        visitor: V,
+    ) -> Result<V::Value> {
         self.deserialize_map(visitor)
     }
 
@@ -90,15 +98,18 @@ mod tests {
     #[test]
     fn a_wrong_value_reads_as_zero_and_spares_the_other_fields() {
         for wrong in [json!(null), json!(1.5)] {
-            let answer =
-                json!({"uid": wrong, "allowed": true, "notes": wrong, "items": wrong, "inner": wrong, "new": 1});
+            let answer = json!({"uid": wrong, "allowed": true, "notes": wrong, "items": wrong, "inner": wrong, "new": 1});
             assert_eq!(read::<Answer>(&answer), Answer { allowed: true, ..Answer::default() });
         }
-        let answer: Answer =
-            read(&json!({"uid": "u", "allowed": "true", "notes": {"a": 1}, "items": [null], "inner": {}}));
+        let answer: Answer = read(
+            &json!({"uid": "u", "allowed": "true", "notes": {"a": 1}, "items": [null], "inner": {}}),
+        );
         let notes = [("a".to_owned(), String::new())].into();
         let inner = Some(Box::default());
-        assert_eq!(answer, Answer { uid: "u".to_owned(), allowed: false, notes, items: vec![Value::Null], inner });
+        assert_eq!(
+            answer,
+            Answer { uid: "u".to_owned(), allowed: false, notes, items: vec![Value::Null], inner }
+        );
     }
 
     #[test]

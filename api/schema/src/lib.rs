@@ -32,8 +32,8 @@ mod zero_values;
 
 pub use check::TypeError;
 pub use decode::{
-    DecodeError, Decoded, FieldValidation, Format, check, check_metadata, decode, no_object, report_strays, set_twice,
-    unrecognized,
+    DecodeError, Decoded, FieldValidation, Format, check, check_metadata, decode, no_object,
+    report_strays, set_twice, unrecognized,
 };
 pub use definitions::{Definition, Definitions, Field, Schema, Type};
 pub use zero_values::fill_zero_values;

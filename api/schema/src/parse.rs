@@ -24,7 +24,8 @@ pub(crate) fn embedded_json(text: &[u8], containers: usize) -> Result<(Value, us
 }
 
 fn json_with(body: &[u8], state: &mut JsonState) -> Result<Parsed, String> {
-    let explained = |error: api_json::Error| crate::go::json_error(body).unwrap_or_else(|| error.to_string());
+    let explained =
+        |error: api_json::Error| crate::go::json_error(body).unwrap_or_else(|| error.to_string());
     // One check of the whole body is cheaper than one for each string.
     let text = str::from_utf8(body).map_err(|error| explained(serde::de::Error::custom(error)))?;
     let mut deserializer = api_json::Deserializer::from_str(text);
@@ -40,7 +41,8 @@ fn json_with(body: &[u8], state: &mut JsonState) -> Result<Parsed, String> {
 pub fn yaml(body: &[u8]) -> Result<Parsed, ParseError> {
     let looks_like_json = body.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'{');
     if looks_like_json
-        && let Ok(parsed) = json_with(body, &mut JsonState { whole_floats: true, ..JsonState::default() })
+        && let Ok(parsed) =
+            json_with(body, &mut JsonState { whole_floats: true, ..JsonState::default() })
         && parsed.duplicates.is_empty()
     {
         return Ok(parsed);
@@ -192,9 +194,14 @@ mod tests {
 
     #[test]
     fn duplicates_are_named_by_path_and_the_last_one_counts() {
-        let parsed =
-            json(br#"{"spec":{"a":[{"b":1,"b":2,"b":3},{"c":{"d":1,"d":2}}]},"n":-1,"f":1.5,"x":null}"#).unwrap();
-        assert_eq!(parsed.value, json!({"spec": {"a": [{"b": 3}, {"c": {"d": 2}}]}, "n": -1, "f": 1.5, "x": null}));
+        let parsed = json(
+            br#"{"spec":{"a":[{"b":1,"b":2,"b":3},{"c":{"d":1,"d":2}}]},"n":-1,"f":1.5,"x":null}"#,
+        )
+        .unwrap();
+        assert_eq!(
+            parsed.value,
+            json!({"spec": {"a": [{"b": 3}, {"c": {"d": 2}}]}, "n": -1, "f": 1.5, "x": null})
+        );
         let named: Vec<String> = parsed.duplicates.iter().map(ToString::to_string).collect();
         assert_eq!(named, ["duplicate field \"spec.a[0].b\"", "duplicate field \"spec.a[1].c.d\""]);
     }
@@ -202,7 +209,8 @@ mod tests {
     #[test]
     fn duplicates_below_a_long_key_take_little_memory() {
         let items = vec![r#"{"a":0,"a":0}"#; 2000].join(",");
-        let parsed = json(format!(r#"{{"{}":[{items}]}}"#, "x".repeat(200_000)).as_bytes()).unwrap();
+        let parsed =
+            json(format!(r#"{{"{}":[{items}]}}"#, "x".repeat(200_000)).as_bytes()).unwrap();
         assert_eq!(parsed.duplicates, vec![Duplicate::Path("x".repeat(1024)); 100]);
     }
 
@@ -227,7 +235,9 @@ mod tests {
 
     #[test]
     fn yaml_is_read_as_the_json_it_stands_for() {
-        let check = |text: &str, expected: Value| assert_eq!(yaml(text.as_bytes()).unwrap().value, expected, "{text}");
+        let check = |text: &str, expected: Value| {
+            assert_eq!(yaml(text.as_bytes()).unwrap().value, expected, "{text}")
+        };
         check(
             "a: 1\nb: [x, true, null]\nc:\n  d: 2.0\n  e: 1.5\n",
             json!({"a": 1, "b": ["x", true, null], "c": {"d": 2, "e": 1.5}}),

@@ -49,7 +49,9 @@ fn structure(definitions: &Definitions, definition: &Definition, map: &mut Map) 
         let field = definition.field_at(*place);
         match map.get_mut(field.name()) {
             // An empty struct behind a pointer is not nothing.
-            Some(value) if is_empty(value) && !matches!(field.ty, Type::Struct(_)) => *value = Value::Null,
+            Some(value) if is_empty(value) && !matches!(field.ty, Type::Struct(_)) => {
+                *value = Value::Null
+            }
             _ => {}
         }
     }
@@ -71,9 +73,15 @@ fn is_empty(value: &Value) -> bool {
 
 fn below(definitions: &Definitions, ty: &Type, value: &mut Value) {
     match (ty, value) {
-        (Type::Struct(place), Value::Object(map)) => structure(definitions, definitions.at(*place), map),
-        (Type::List(inner), Value::Array(items)) => items.iter_mut().for_each(|item| below(definitions, inner, item)),
-        (Type::Map(inner), Value::Object(map)) => map.values_mut().for_each(|item| below(definitions, inner, item)),
+        (Type::Struct(place), Value::Object(map)) => {
+            structure(definitions, definitions.at(*place), map)
+        }
+        (Type::List(inner), Value::Array(items)) => {
+            items.iter_mut().for_each(|item| below(definitions, inner, item))
+        }
+        (Type::Map(inner), Value::Object(map)) => {
+            map.values_mut().for_each(|item| below(definitions, inner, item))
+        }
         _ => {}
     }
 }
@@ -96,7 +104,11 @@ mod tests {
             fill_zero_values(schema, &mut object);
             assert_eq!(object, once, "done twice");
         };
-        check("io.k8s.api.rbac.v1.Role", json!({"rules": []}), json!({"metadata": {}, "rules": null}));
+        check(
+            "io.k8s.api.rbac.v1.Role",
+            json!({"rules": []}),
+            json!({"metadata": {}, "rules": null}),
+        );
         check(
             "io.k8s.api.core.v1.ScaleIOVolumeSource",
             json!({"secretRef": {}}),

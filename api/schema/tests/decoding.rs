@@ -14,7 +14,8 @@ fn is_known_to_differ(body: &str, theirs: &str) -> bool {
 
 /// The order of unknown and duplicate fields among each other is ours.
 fn sorted(message: &str) -> Vec<&str> {
-    let mut parts: Vec<&str> = message.split(", ").map(|part| part.rsplit("error: ").next().unwrap_or(part)).collect();
+    let mut parts: Vec<&str> =
+        message.split(", ").map(|part| part.rsplit("error: ").next().unwrap_or(part)).collect();
     parts.sort_unstable();
     parts
 }
@@ -33,7 +34,10 @@ fn bodies_are_refused_and_warned_about_as_kubernetes_does() {
             Ok(decoded) => {
                 assert!(theirs.is_empty(), "{body} should be refused: {theirs}");
                 let warnings = case["warnings"].as_array().map(Vec::as_slice).unwrap_or_default();
-                if !is_known_to_differ(body, &warnings.iter().map(Value::to_string).collect::<String>()) {
+                if !is_known_to_differ(
+                    body,
+                    &warnings.iter().map(Value::to_string).collect::<String>(),
+                ) {
                     assert_eq!(decoded.warnings, warnings, "{body}");
                 }
             }

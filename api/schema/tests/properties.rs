@@ -11,7 +11,13 @@ fn pod() -> Schema<'static> {
 }
 
 fn writer(manager: &str, second: i64) -> Writer<'_> {
-    Writer { manager, api_version: "v1", subresource: "", now_us: second * 1_000_000, reset: resets("Pod", "") }
+    Writer {
+        manager,
+        api_version: "v1",
+        subresource: "",
+        now_us: second * 1_000_000,
+        reset: resets("Pod", ""),
+    }
 }
 
 /// A map of up to three letters to digits.
@@ -20,7 +26,9 @@ fn letters() -> impl Strategy<Value = Value> {
 }
 
 fn optional(fields: Vec<(&'static str, Option<Value>)>) -> Value {
-    Value::Object(fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect())
+    Value::Object(
+        fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect(),
+    )
 }
 
 fn keyed(items: Vec<Value>, keys: &[&str]) -> Value {
@@ -239,9 +247,18 @@ fn strategic_difference(a: &Value, b: &Value) -> Value {
                 patch.insert(name.clone(), Value::Array(items));
                 continue;
             }
-            list_difference(&mut patch, name, key, old.as_array().unwrap(), new.as_array().unwrap());
+            list_difference(
+                &mut patch,
+                name,
+                key,
+                old.as_array().unwrap(),
+                new.as_array().unwrap(),
+            );
         } else if name == "finalizers" {
-            let (old, new) = (old.unwrap_or(&empty).as_array().unwrap(), new.unwrap_or(&empty).as_array().unwrap());
+            let (old, new) = (
+                old.unwrap_or(&empty).as_array().unwrap(),
+                new.unwrap_or(&empty).as_array().unwrap(),
+            );
             let gone: Vec<&Value> = old.iter().filter(|item| !new.contains(item)).collect();
             let come: Vec<&Value> = new.iter().filter(|item| !old.contains(item)).collect();
             patch.insert("$deleteFromPrimitiveList/finalizers".to_owned(), json!(gone));
@@ -249,7 +266,9 @@ fn strategic_difference(a: &Value, b: &Value) -> Value {
             patch.insert(name.clone(), json!(come));
         } else {
             let change = match (old, new) {
-                (Some(old @ Value::Object(_)), Some(new @ Value::Object(_))) => strategic_difference(old, new),
+                (Some(old @ Value::Object(_)), Some(new @ Value::Object(_))) => {
+                    strategic_difference(old, new)
+                }
                 (_, Some(new)) => new.clone(),
                 (_, None) => Value::Null,
             };

@@ -10,29 +10,35 @@ use base64::engine::general_purpose::STANDARD;
 /// Without nulls, which no object keeps.
 fn without_nulls(value: &Value) -> Value {
     match value {
-        Value::Object(map) => {
-            map.iter().filter(|(_, v)| !v.is_null()).map(|(k, v)| (k.clone(), without_nulls(v))).collect()
-        }
+        Value::Object(map) => map
+            .iter()
+            .filter(|(_, v)| !v.is_null())
+            .map(|(k, v)| (k.clone(), without_nulls(v)))
+            .collect(),
         Value::Array(items) => items.iter().map(without_nulls).collect(),
         other => other.clone(),
     }
 }
 
 fn schema(object: &Value) -> Schema<'static> {
-    let (api_version, kind) = (object["apiVersion"].as_str().unwrap(), object["kind"].as_str().unwrap());
+    let (api_version, kind) =
+        (object["apiVersion"].as_str().unwrap(), object["kind"].as_str().unwrap());
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     let definitions = api_schema::Definitions::builtin();
-    let named = definitions
-        .all()
-        .iter()
-        .find(|definition| definition.kinds.iter().any(|(g, v, k)| &**g == group && &**v == version && &**k == kind));
+    let named = definitions.all().iter().find(|definition| {
+        definition.kinds.iter().any(|(g, v, k)| &**g == group && &**v == version && &**k == kind)
+    });
     Schema::named(&named.unwrap_or_else(|| panic!("{api_version} {kind}")).name).unwrap()
 }
 
 /// To protobuf and back.
 fn round_trip(object: &Value) -> Value {
     let body = message(schema(object), object);
-    let mut bytes = envelope(object["apiVersion"].as_str().unwrap(), object["kind"].as_str().unwrap(), body.len());
+    let mut bytes = envelope(
+        object["apiVersion"].as_str().unwrap(),
+        object["kind"].as_str().unwrap(),
+        body.len(),
+    );
     bytes.extend_from_slice(&body);
     read(&bytes, None).unwrap()
 }
@@ -41,7 +47,12 @@ fn recorded() -> Vec<(Vec<u8>, Value)> {
     let recorded: Vec<Value> = api_json::from_str(include_str!("recorded/protobuf.json")).unwrap();
     recorded
         .into_iter()
-        .map(|case| (STANDARD.decode(case["bytes"].as_str().unwrap()).unwrap(), without_nulls(&case["object"])))
+        .map(|case| {
+            (
+                STANDARD.decode(case["bytes"].as_str().unwrap()).unwrap(),
+                without_nulls(&case["object"]),
+            )
+        })
         .collect()
 }
 
@@ -66,7 +77,8 @@ fn what_is_written_reads_the_same() {
 
 #[test]
 fn objects_of_every_kind_survive_the_round_trip() {
-    let recorded: Value = api_json::from_str(include_str!("../../kinds/tests/recorded.json")).unwrap();
+    let recorded: Value =
+        api_json::from_str(include_str!("../../kinds/tests/recorded.json")).unwrap();
     let outcomes = recorded["cases"].as_array().unwrap().iter().map(|case| &case["out"]);
     let mut tried = 0;
     for object in recorded["bases"].as_object().unwrap().values().chain(outcomes) {
@@ -77,7 +89,10 @@ fn objects_of_every_kind_survive_the_round_trip() {
         check(schema(object), &mut expected, &[], FieldValidation::Ignore).unwrap();
         // Only the envelope names a type: those of objects within objects are for JSON alone.
         for claim in expected["spec"]["volumeClaimTemplates"].as_array_mut().into_iter().flatten() {
-            claim.as_object_mut().unwrap().retain(|field, _| field != "kind" && field != "apiVersion");
+            claim
+                .as_object_mut()
+                .unwrap()
+                .retain(|field, _| field != "kind" && field != "apiVersion");
         }
         let found = round_trip(&expected);
         assert!(api_kinds::equality::same(&found, &expected), "{found}\nis not\n{expected}");

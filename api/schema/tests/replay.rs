@@ -14,7 +14,14 @@ fn text<'v>(step: &'v Value, field: &str) -> &'v str {
 fn bare(object: &Value) -> Value {
     let mut object = object.clone();
     if let Some(metadata) = object["metadata"].as_object_mut() {
-        for name in ["managedFields", "generation", "resourceVersion", "uid", "creationTimestamp", "namespace"] {
+        for name in [
+            "managedFields",
+            "generation",
+            "resourceVersion",
+            "uid",
+            "creationTimestamp",
+            "namespace",
+        ] {
             metadata.remove(name);
         }
     }
@@ -78,7 +85,8 @@ fn differences(ours: &Value, theirs: &Value, path: &str, found: &mut Vec<String>
                 }
             }
             for name in theirs.keys().filter(|name| !ours.contains_key(name)) {
-                let added = ADDED.contains(&name.as_str()) || (name == "type" && path.ends_with("hostPath"));
+                let added = ADDED.contains(&name.as_str())
+                    || (name == "type" && path.ends_with("hostPath"));
                 let added = added || (name == "type" && path.ends_with("spec"));
                 if !added && !theirs[name].is_null() {
                     found.push(format!("{path}.{name} is missing"));
@@ -98,7 +106,10 @@ fn differences(ours: &Value, theirs: &Value, path: &str, found: &mut Vec<String>
 /// When the server did the step: its writer's entry says so.
 fn now_us(step: &Value) -> i64 {
     let entries = step["after"]["metadata"]["managedFields"].as_array();
-    let times = entries.into_iter().flatten().filter_map(|entry| api_kinds::time::parse(entry["time"].as_str()?));
+    let times = entries
+        .into_iter()
+        .flatten()
+        .filter_map(|entry| api_kinds::time::parse(entry["time"].as_str()?));
     times.max().unwrap_or(0)
 }
 
@@ -130,12 +141,19 @@ fn replay(recording: &str) {
             _ => one_write(schema, live.as_ref(), step, &writer, &name),
         };
         match (ours, refused) {
-            (Err(ours), Some(theirs)) => assert!(theirs.ends_with(&ours), "{name}: {ours:?} should be {theirs:?}"),
+            (Err(ours), Some(theirs)) => {
+                assert!(theirs.ends_with(&ours), "{name}: {ours:?} should be {theirs:?}")
+            }
             // Validation is not this crate's.
-            (Ok(_), Some(theirs)) => assert!(theirs.contains(" is invalid: "), "{name}: should be refused: {theirs}"),
+            (Ok(_), Some(theirs)) => {
+                assert!(theirs.contains(" is invalid: "), "{name}: should be refused: {theirs}")
+            }
             (Err(ours), None) => panic!("{name}: refused: {ours}"),
             (Ok(ours), None) => {
-                let (ours, theirs) = (&ours["metadata"]["managedFields"], &step["after"]["metadata"]["managedFields"]);
+                let (ours, theirs) = (
+                    &ours["metadata"]["managedFields"],
+                    &step["after"]["metadata"]["managedFields"],
+                );
                 assert_eq!(ours, theirs, "{name}: owners\nours   {ours}\ntheirs {theirs}\n");
             }
         }
@@ -145,7 +163,12 @@ fn replay(recording: &str) {
     }
 }
 
-fn one_apply(schema: Schema<'_>, live: Option<&Value>, step: &Value, writer: &Writer<'_>) -> Result<Value, String> {
+fn one_apply(
+    schema: Schema<'_>,
+    live: Option<&Value>,
+    step: &Value,
+    writer: &Writer<'_>,
+) -> Result<Value, String> {
     let message = |error: ApplyError| error.of_object(&step["body"]);
     let mut config = step["body"].clone();
     // The API leaves status to its subresource, and everything else to the main resource.
@@ -176,12 +199,15 @@ fn one_write(
         let mut patched = live.clone();
         patch(schema, step, &mut patched).map_err(|error| match error {
             // Of these Kubernetes says nothing more.
-            PatchError::DoesNotApply(_) | PatchError::TestFailed(_) if text(step, "op") == "json" => {
+            PatchError::DoesNotApply(_) | PatchError::TestFailed(_)
+                if text(step, "op") == "json" =>
+            {
                 "the server rejected our request due to an error in our request".to_owned()
             }
             other => other.to_string(),
         })?;
-        check(schema, &mut patched, &[], FieldValidation::Ignore).map_err(|error| error.to_string())?;
+        check(schema, &mut patched, &[], FieldValidation::Ignore)
+            .map_err(|error| error.to_string())?;
         let mut found = Vec::new();
         differences(&bare(&patched), &bare(&step["after"]), "", &mut found);
         assert_eq!(found, Vec::<String>::new(), "{name}");
@@ -200,7 +226,8 @@ fn one_write(
         let sent = &step["body"]["spec"];
         if let Some(spec) = new["spec"].as_object_mut() {
             spec.retain(|name, _| {
-                sent.get(name).is_some() || !matches!(name.as_str(), "tolerations" | "preemptionPolicy" | "taints")
+                sent.get(name).is_some()
+                    || !matches!(name.as_str(), "tolerations" | "preemptionPolicy" | "taints")
             });
         }
     }

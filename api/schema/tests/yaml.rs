@@ -23,9 +23,15 @@ fn difference(recorded: &Recorded) -> Option<String> {
         (Err(error), Some(json)) => Some(format!("{json} became: {error}")),
         (Ok(read), None) if recorded.error.is_empty() && read.value.is_null() => None,
         (Ok(read), None) => Some(format!("{:?} became: {}", recorded.error, read.value)),
-        (Ok(read), Some(json)) if read.value != *json => Some(format!("{json} became: {}", read.value)),
+        (Ok(read), Some(json)) if read.value != *json => {
+            Some(format!("{json} became: {}", read.value))
+        }
         (Ok(read), Some(_)) => {
-            let strict = if read.duplicates.is_empty() { String::new() } else { set_twice(&read.duplicates) };
+            let strict = if read.duplicates.is_empty() {
+                String::new()
+            } else {
+                set_twice(&read.duplicates)
+            };
             (strict != recorded.strict).then(|| format!("{:?} became: {strict:?}", recorded.strict))
         }
     }
@@ -36,7 +42,9 @@ fn texts_are_read_as_kubernetes_reads_them() {
     let mut findings = Vec::new();
     for line in include_str!("recorded/yaml.jsonl").lines() {
         let recorded: Recorded = api_json::from_str(line).unwrap();
-        findings.extend(difference(&recorded).map(|difference| format!("{:?}: {difference}", recorded.text)));
+        findings.extend(
+            difference(&recorded).map(|difference| format!("{:?}: {difference}", recorded.text)),
+        );
     }
     assert!(findings.is_empty(), "{} differences:\n{}", findings.len(), findings.join("\n"));
 }

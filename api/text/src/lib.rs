@@ -24,13 +24,17 @@ pub fn decode(file: &[u8]) -> Result<Cow<'_, str>, Error> {
     match file {
         [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes).map(Cow::Owned),
         [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes).map(Cow::Owned),
-        _ => str::from_utf8(file.strip_prefix(UTF8_MARK).unwrap_or(file)).map(Cow::Borrowed).map_err(|_| Error::Utf8),
+        _ => str::from_utf8(file.strip_prefix(UTF8_MARK).unwrap_or(file))
+            .map(Cow::Borrowed)
+            .map_err(|_| Error::Utf8),
     }
 }
 
 fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Error> {
     let (pairs, []) = bytes.as_chunks() else { return Err(Error::OddLength) };
-    char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().map_err(|_| Error::Utf16)
+    char::decode_utf16(pairs.iter().copied().map(unit))
+        .collect::<Result<_, _>>()
+        .map_err(|_| Error::Utf16)
 }
 
 #[cfg(test)]

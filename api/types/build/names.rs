@@ -45,7 +45,9 @@ pub fn variant(value: &str) -> String {
         _ => {
             let has_lower = value.contains(|letter: char| letter.is_ascii_lowercase());
             let value = if has_lower { value.to_owned() } else { value.to_ascii_lowercase() };
-            let words = value.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+            let words = value
+                .split(|letter: char| !letter.is_ascii_alphanumeric())
+                .filter(|word| !word.is_empty());
             words.map(|word| word[..1].to_ascii_uppercase() + &word[1..]).collect()
         }
     }

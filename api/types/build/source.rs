@@ -32,13 +32,15 @@ pub fn write(tables: &Tables<'_>) -> String {
         let Some((module, name)) = names::path(name) else { continue };
         let variants: Vec<String> =
             values.iter().map(|value| format!("{} = {value:?}", names::variant(value))).collect();
-        *modules.entry(module).or_default() += &format!("enumeration!({name} {{ {} }});\n", variants.join(", "));
+        *modules.entry(module).or_default() +=
+            &format!("enumeration!({name} {{ {} }});\n", variants.join(", "));
     }
     for definition in &tables.structs {
         let Some((module, name)) = names::path(definition.name) else { continue };
         *modules.entry(module).or_default() += &view(tables, definition, name);
     }
-    let module = |(name, items)| format!("pub mod {name} {{\nuse crate::generated_prelude::*;\n{items}}}\n");
+    let module =
+        |(name, items)| format!("pub mod {name} {{\nuse crate::generated_prelude::*;\n{items}}}\n");
     modules.into_iter().map(module).collect()
 }
 
@@ -51,7 +53,9 @@ fn view(tables: &Tables<'_>, definition: &Struct<'_>, name: &str) -> String {
     for (field, kind) in &definition.fields {
         let text = match tables.enum_fields.get(&(definition.name, *field)) {
             // Go has a copy of this enum in four packages, and marks one.
-            _ if *field == "status" && definition.is_condition() => Some("crate::ConditionStatus".to_owned()),
+            _ if *field == "status" && definition.is_condition() => {
+                Some("crate::ConditionStatus".to_owned())
+            }
             enumeration => enumeration.map(|name| path(name)),
         };
         source += &accessors(field, &field_type(tables, kind, text));
@@ -90,7 +94,11 @@ fn field_type(tables: &Tables<'_>, kind: &str, enumeration: Option<String>) -> F
         "n" => FieldType::Scalar("f64".to_owned()),
         "[" | "{" => {
             let item = field_type(tables, &rest[..rest.len() - 1], enumeration);
-            FieldType::Composite(format!("{}<{}>", if sigil == "[" { "ListOf" } else { "MapOf" }, item.name()))
+            FieldType::Composite(format!(
+                "{}<{}>",
+                if sigil == "[" { "ListOf" } else { "MapOf" },
+                item.name()
+            ))
         }
         "@" => match tables.scalars.get(rest).copied() {
             None => FieldType::Composite(path(rest)),
@@ -104,6 +112,7 @@ fn field_type(tables: &Tables<'_>, kind: &str, enumeration: Option<String>) -> F
 }
 
 fn path(name: &str) -> String {
-    let (module, name) = names::path(name).unwrap_or_else(|| panic!("{name} is of a version that has no views"));
+    let (module, name) =
+        names::path(name).unwrap_or_else(|| panic!("{name} is of a version that has no views"));
     format!("crate::{module}::{name}")
 }

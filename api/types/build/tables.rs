@@ -20,17 +20,20 @@ pub struct Struct<'a> {
 }
 
 /// Served by no group, and so absent from the table: what every object has.
-const ANY_OBJECT: &str =
-    "T m/apis.meta.v1.PartialObjectMetadata\nf apiVersion s\nf kind s\nf metadata @m/apis.meta.v1.ObjectMeta";
+const ANY_OBJECT: &str = "T m/apis.meta.v1.PartialObjectMetadata\nf apiVersion s\nf kind s\nf metadata @m/apis.meta.v1.ObjectMeta";
 
 impl<'a> Tables<'a> {
     pub fn parse(definitions: &'a str, enums: &'a str) -> Self {
         let mut tables = Self::default();
         for line in definitions.lines().chain(ANY_OBJECT.lines()) {
             match line.split(' ').collect::<Vec<_>>()[..] {
-                ["T", name] | ["T", name, "atomic"] => tables.structs.push(Struct { name, fields: Vec::new() }),
+                ["T", name] | ["T", name, "atomic"] => {
+                    tables.structs.push(Struct { name, fields: Vec::new() })
+                }
                 ["T", name, .., scalar] => drop(tables.scalars.insert(name, scalar)),
-                ["f", name, kind, ..] => tables.structs.last_mut().expect("a type").fields.push((name, kind)),
+                ["f", name, kind, ..] => {
+                    tables.structs.last_mut().expect("a type").fields.push((name, kind))
+                }
                 _ => {}
             }
         }
@@ -52,6 +55,8 @@ impl<'a> Tables<'a> {
 impl Struct<'_> {
     /// Whether it is an item of some `status.conditions`.
     pub fn is_condition(&self) -> bool {
-        ["type", "status", "lastTransitionTime"].iter().all(|wanted| self.fields.iter().any(|(name, _)| name == wanted))
+        ["type", "status", "lastTransitionTime"]
+            .iter()
+            .all(|wanted| self.fields.iter().any(|(name, _)| name == wanted))
     }
 }

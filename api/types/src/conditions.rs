@@ -18,7 +18,9 @@ pub trait AnyCondition: View {
 
     /// Gives it the transition time of the condition that it replaces if that has the same status, and otherwise the present time.
     fn stamp_transition(&mut self, replaced: Option<&Self>, now_us: i64) {
-        let unchanged = replaced.map(Self::common).filter(|replaced| replaced.status() == self.common().status());
+        let unchanged = replaced
+            .map(Self::common)
+            .filter(|replaced| replaced.status() == self.common().status());
         let since = unchanged.and_then(|replaced| replaced.last_transition_time().present());
         let since = since.cloned().unwrap_or_else(|| Time::at(now_us));
         Condition::of_mut(self.json_mut()).set_last_transition_time(since);
@@ -50,7 +52,8 @@ impl<C: AnyCondition> ListOf<C> {
     /// Replaces the condition of the same type by its [successor](Self::successor), or appends it.
     pub fn set_condition(&mut self, condition: C, now_us: i64) {
         let condition = self.successor(condition, now_us);
-        match self.iter_mut().find(|earlier| earlier.common().type_() == condition.common().type_()) {
+        match self.iter_mut().find(|earlier| earlier.common().type_() == condition.common().type_())
+        {
             Some(earlier) => *earlier = condition,
             None => self.push(condition),
         }

@@ -164,7 +164,8 @@ impl Quantity {
 
     /// In units of a scale that is not below its own.
     fn units_at(self, scale: i64) -> i128 {
-        let power = u32::try_from(scale - self.scale).ok().and_then(|power| 10_i128.checked_pow(power));
+        let power =
+            u32::try_from(scale - self.scale).ok().and_then(|power| 10_i128.checked_pow(power));
         power.map_or(0, |power| self.units / power)
     }
 
@@ -206,7 +207,8 @@ impl PartialOrd for Quantity {
 
 impl Ord for Quantity {
     fn cmp(&self, other: &Self) -> Ordering {
-        let signed_scale = |quantity: &Self| if quantity.units < 0 { -quantity.scale } else { quantity.scale };
+        let signed_scale =
+            |quantity: &Self| if quantity.units < 0 { -quantity.scale } else { quantity.scale };
         signed_scale(self).cmp(&signed_scale(other)).then(self.units.cmp(&other.units))
     }
 }
@@ -220,7 +222,8 @@ impl Sum for Quantity {
 /// In canonical form: the largest suffix that leaves no fraction, in the family that the amount was written in.
 impl fmt::Display for Quantity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let digits = self.units.unsigned_abs().to_string().bytes().map(|digit| digit - b'0').collect();
+        let digits =
+            self.units.unsigned_abs().to_string().bytes().map(|digit| digit - b'0').collect();
         let exponent = self.scale + FINEST;
         Decimal { negative: self.units < 0, digits, exponent, format: self.format }.fmt(f)
     }

@@ -70,7 +70,11 @@ pub fn human_duration(us: i64) -> String {
     }
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
     let pair = |large: i64, unit: char, small: i64, small_unit: char| {
-        if small == 0 { format!("{large}{unit}") } else { format!("{large}{unit}{small}{small_unit}") }
+        if small == 0 {
+            format!("{large}{unit}")
+        } else {
+            format!("{large}{unit}{small}{small_unit}")
+        }
     };
     if seconds < 120 {
         format!("{seconds}s")
@@ -114,7 +118,9 @@ mod tests {
 
     #[test]
     fn ages_are_those_of_kubectl() {
-        let check = |seconds: i64, expected: &str| assert_eq!(human_duration(seconds * 1_000_000), expected);
+        let check = |seconds: i64, expected: &str| {
+            assert_eq!(human_duration(seconds * 1_000_000), expected)
+        };
         check(0, "0s");
         check(119, "119s");
         check(120, "2m");

@@ -29,21 +29,32 @@ fn typed_writes_the_names_of_the_api() {
 
 #[test]
 fn values_of_the_wrong_type_read_as_absent_and_are_replaced() {
-    for wrong in
-        [Value::Null, json!(1), json!("x"), json!([1]), json!({"spec": 1}), json!({"spec": {"containers": {}}})]
-    {
+    for wrong in [
+        Value::Null,
+        json!(1),
+        json!("x"),
+        json!([1]),
+        json!({"spec": 1}),
+        json!({"spec": {"containers": {}}}),
+    ] {
         let mut pod = Pod::from_json(wrong);
         assert!(pod.spec().containers().is_empty());
         assert_eq!((pod.spec().node_name(), pod.spec().host_pid()), ("", None));
         fill!(pod, spec: { containers: [{ name: "c" }], host_pid: true });
-        assert_eq!(pod.into_json(), json!({"spec": {"containers": [{"name": "c"}], "hostPID": true}}));
+        assert_eq!(
+            pod.into_json(),
+            json!({"spec": {"containers": [{"name": "c"}], "hostPID": true}})
+        );
     }
 }
 
 #[test]
 fn reading_and_get_mut_make_nothing() {
     let mut spec = PodSpec::default();
-    assert!(spec.get_mut(PodSpec::TOLERATIONS).is_none() && !spec.affinity().node_affinity().is_present());
+    assert!(
+        spec.get_mut(PodSpec::TOLERATIONS).is_none()
+            && !spec.affinity().node_affinity().is_present()
+    );
     assert_eq!(spec.json(), &json!({}));
     spec.tolerations_mut().push(Toleration::default());
     spec.set_default(PodSpec::HOSTNAME, "");
@@ -62,13 +73,17 @@ fn an_unknown_value_of_an_enum_is_kept() {
 
 #[test]
 fn the_transition_time_changes_with_the_status_only() {
-    let ready =
-        |status: bool, reason| typed!(PodCondition { type: "Ready", status: ConditionStatus::from(status), reason });
+    let ready = |status: bool, reason| typed!(PodCondition { type: "Ready", status: ConditionStatus::from(status), reason });
     let mut conditions = ListOf::<PodCondition>::absent().clone();
-    for (status, reason, now_s, since_s) in [(false, "a", 1, 1), (false, "b", 2, 1), (true, "b", 3, 3)] {
+    for (status, reason, now_s, since_s) in
+        [(false, "a", 1, 1), (false, "b", 2, 1), (true, "b", 3, 3)]
+    {
         conditions.set_condition(ready(status, reason), now_s * 1_000_000);
         let [condition] = conditions.as_slice() else { panic!("{conditions:?}") };
-        assert_eq!((condition.reason(), condition.last_transition_time()), (reason, &Time::at(since_s * 1_000_000)));
+        assert_eq!(
+            (condition.reason(), condition.last_transition_time()),
+            (reason, &Time::at(since_s * 1_000_000))
+        );
         assert_eq!(conditions.is_true("Ready"), status);
     }
 }

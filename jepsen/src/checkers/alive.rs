@@ -6,11 +6,15 @@ use crate::common::checker::{CheckResult, Checker};
 use crate::common::record::RoundRecord;
 
 /// The checker.
-pub static CHECKER: Checker =
-    Checker { name: "alive", text: "no master ends by itself, and all serve again when the faults are over", check };
+pub static CHECKER: Checker = Checker {
+    name: "alive",
+    text: "no master ends by itself, and all serve again when the faults are over",
+    check,
+};
 
 fn check(record: &RoundRecord) -> CheckResult {
-    let mut result = CheckResult::clean(format!("{} masters, {} faults", record.masters, record.faults.len()));
+    let mut result =
+        CheckResult::clean(format!("{} masters, {} faults", record.masters, record.faults.len()));
     let excused = |at: Duration, master: usize| {
         record.faults.iter().any(|fault| {
             let over = fault.recovered.unwrap_or(Duration::MAX);
@@ -18,7 +22,10 @@ fn check(record: &RoundRecord) -> CheckResult {
         })
     };
     for (at, master, how) in record.exits.iter().filter(|(at, master, _)| !excused(*at, *master)) {
-        result.add(format!("m{} exited by itself at {:.3} s: {how}", master + 1, at.as_secs_f64()), Vec::new());
+        result.add(
+            format!("m{} exited by itself at {:.3} s: {how}", master + 1, at.as_secs_f64()),
+            Vec::new(),
+        );
     }
     for why in &record.unrecovered {
         result.add(why.clone(), Vec::new());

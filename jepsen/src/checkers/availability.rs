@@ -43,11 +43,14 @@ fn check(record: &RoundRecord) -> CheckResult {
         let samples: Vec<&Sample> = record
             .samples
             .iter()
-            .filter(|s| s.master == window.master && s.begun >= window.begin && s.begun < window.end)
+            .filter(|s| {
+                s.master == window.master && s.begun >= window.begin && s.begun < window.end
+            })
             .collect();
         watched += window.end - window.begin;
         requests += samples.len();
-        let outages = samples.iter().map(|sample| (outage(record, &window, &samples, sample), *sample));
+        let outages =
+            samples.iter().map(|sample| (outage(record, &window, &samples, sample), *sample));
         if let Some((outage, first)) = outages.max_by_key(|(outage, _)| *outage) {
             longest = longest.max(outage);
             let at = first.begun;
@@ -103,7 +106,10 @@ fn windows(record: &RoundRecord) -> Vec<Window> {
 fn around(record: &RoundRecord, master: usize, from: Duration, until: Duration) -> Vec<Op> {
     let slow = |op: &&Op| op.completed.is_none_or(|completed| completed - op.invoked > LIMIT / 2);
     let lost = |op: &&Op| matches!(op.end, End::Fail(_) | End::Info(_));
-    let there = record.ops.iter().filter(|op| op.master == master && op.invoked >= from && op.invoked < until);
+    let there = record
+        .ops
+        .iter()
+        .filter(|op| op.master == master && op.invoked >= from && op.invoked < until);
     there.filter(|op| slow(op) || lost(op)).take(CALLS_SHOWN).cloned().collect()
 }
 
@@ -112,7 +118,9 @@ fn around(record: &RoundRecord, master: usize, from: Duration, until: Duration) 
 /// machine stalled does not count.
 fn outage(record: &RoundRecord, window: &Window, samples: &[&Sample], sample: &Sample) -> Duration {
     let over = if sample.served && sample.contends {
-        let later = samples.iter().filter(|other| other.write && other.served && other.begun >= sample.begun);
+        let later = samples
+            .iter()
+            .filter(|other| other.write && other.served && other.begun >= sample.begun);
         later.map(|other| other.ended).fold(sample.ended, Duration::min)
     } else if sample.served {
         sample.ended
@@ -120,7 +128,10 @@ fn outage(record: &RoundRecord, window: &Window, samples: &[&Sample], sample: &S
         // It hung, even if others were served.
         sample.ended
     } else {
-        samples.iter().find(|other| other.served && other.ended >= sample.ended).map_or(window.end, |other| other.ended)
+        samples
+            .iter()
+            .find(|other| other.served && other.ended >= sample.ended)
+            .map_or(window.end, |other| other.ended)
     };
     let over = over.min(window.end);
     over.saturating_sub(sample.begun).saturating_sub(record.stalls.within(sample.begun, over))
@@ -137,7 +148,14 @@ mod tests {
 
     /// A write to m1.
     fn write((begun, ended, served): (u64, u64, bool)) -> Sample {
-        Sample { master: 0, begun: ms(begun), ended: ms(ended), served, write: true, contends: false }
+        Sample {
+            master: 0,
+            begun: ms(begun),
+            ended: ms(ended),
+            served,
+            write: true,
+            contends: false,
+        }
     }
 
     /// Writes to m1 as (begun, ended, served), while this master is down from 1 s to 3 s.
@@ -156,7 +174,14 @@ mod tests {
         };
         let stalls = stalls.iter().map(|(from, until)| (ms(*from), ms(*until))).collect();
         let faults = vec![fault];
-        let record = RoundRecord { masters: 3, length: ms(10_000), samples, faults, stalls, ..RoundRecord::default() };
+        let record = RoundRecord {
+            masters: 3,
+            length: ms(10_000),
+            samples,
+            faults,
+            stalls,
+            ..RoundRecord::default()
+        };
         check(&record).anomalies.len()
     }
 
@@ -164,8 +189,16 @@ mod tests {
     fn the_majority_must_serve_within_a_second() {
         assert_eq!(anomalies(&[(1100, 1900, true)], 1), 0);
         assert_eq!(anomalies(&[(1100, 2200, true)], 1), 1, "it waited too long");
-        assert_eq!(anomalies(&[(1100, 1200, false), (1300, 1400, true)], 1), 0, "it failed for a moment");
-        assert_eq!(anomalies(&[(1100, 1200, false), (2300, 2400, true)], 1), 1, "it failed for too long");
+        assert_eq!(
+            anomalies(&[(1100, 1200, false), (1300, 1400, true)], 1),
+            0,
+            "it failed for a moment"
+        );
+        assert_eq!(
+            anomalies(&[(1100, 1200, false), (2300, 2400, true)], 1),
+            1,
+            "it failed for too long"
+        );
         assert_eq!(anomalies(&[(1100, 2900, false)], 0), 0, "the master itself was out");
     }
 
@@ -173,16 +206,25 @@ mod tests {
     fn no_wait_is_an_anomaly_where_speed_is_ignored() {
         for (ignores_speed, expected) in [(false, 1), (true, 0)] {
             let samples = vec![write((1000, 9000, true))];
-            let record =
-                RoundRecord { masters: 3, length: ms(10_000), samples, ignores_speed, ..RoundRecord::default() };
+            let record = RoundRecord {
+                masters: 3,
+                length: ms(10_000),
+                samples,
+                ignores_speed,
+                ..RoundRecord::default()
+            };
             assert_eq!(check(&record).anomalies.len(), expected);
         }
     }
 
     #[test]
     fn stalls_of_the_machine_do_not_count() {
-        let check =
-            |stall, expected| assert_eq!(anomalies_with_stalls(vec![write((1100, 2200, true))], 1, &[stall]), expected);
+        let check = |stall, expected| {
+            assert_eq!(
+                anomalies_with_stalls(vec![write((1100, 2200, true))], 1, &[stall]),
+                expected
+            )
+        };
         check((1200, 1350), 0);
         check((1200, 1250), 1);
         check((100, 900), 1);
@@ -198,7 +240,11 @@ mod tests {
         };
         check(&[(1200, 1300, true)], 0, "another change that came later was served");
         check(&[], 1, "nobody was served");
-        check(&[(1000, 1300, true)], 1, "the other came before: it tells nothing of the time after");
+        check(
+            &[(1000, 1300, true)],
+            1,
+            "the other came before: it tells nothing of the time after",
+        );
         check(&[(1200, 1300, false)], 1, "the other failed, and nobody was served for too long");
     }
 }

@@ -18,13 +18,18 @@ fn check(record: &RoundRecord) -> CheckResult {
         match &op.end {
             End::Ok(found) => {
                 made += 1;
-                let (held, committed) = (found["revision"].as_u64().unwrap_or(0), op.input.as_u64().unwrap_or(0));
+                let (held, committed) =
+                    (found["revision"].as_u64().unwrap_or(0), op.input.as_u64().unwrap_or(0));
                 if held < committed {
-                    let text = format!("a backup is as of revision {held}, and {committed} was committed before");
+                    let text = format!(
+                        "a backup is as of revision {held}, and {committed} was committed before"
+                    );
                     result.add(text, vec![op.clone()]);
                 }
             }
-            End::Refused { why, .. } => result.add(format!("a backup is damaged: {why}"), vec![op.clone()]),
+            End::Refused { why, .. } => {
+                result.add(format!("a backup is damaged: {why}"), vec![op.clone()])
+            }
             End::Fail(_) | End::Info(_) => failed += 1,
         }
     }

@@ -5,8 +5,11 @@ use crate::common::record::RoundRecord;
 use crate::workloads::bank::{ACCOUNTS, BALANCE};
 
 /// The checker.
-pub static CHECKER: Checker =
-    Checker { name: "bank", text: "the sum of all accounts stays the same, and none is negative", check };
+pub static CHECKER: Checker = Checker {
+    name: "bank",
+    text: "the sum of all accounts stays the same, and none is negative",
+    check,
+};
 
 fn check(record: &RoundRecord) -> CheckResult {
     let mut result = CheckResult::default();
@@ -18,14 +21,18 @@ fn check(record: &RoundRecord) -> CheckResult {
         reads += 1;
         let sum: i64 = balances.iter().sum();
         if balances.len() != ACCOUNTS || sum != total {
-            result.add(format!("{} accounts hold {sum}, not {total}", balances.len()), vec![op.clone()]);
+            result.add(
+                format!("{} accounts hold {sum}, not {total}", balances.len()),
+                vec![op.clone()],
+            );
         }
         if balances.iter().any(|balance| *balance < 0) {
             result.add(format!("an account is negative: {balances:?}"), vec![op.clone()]);
         }
     }
     if reads > 0 {
-        let moved = record.of("bank").filter(|op| op.f == "transfer" && op.result().is_some()).count();
+        let moved =
+            record.of("bank").filter(|op| op.f == "transfer" && op.result().is_some()).count();
         result.checked = format!("{moved} transfers, {reads} reads");
     }
     result

@@ -47,11 +47,17 @@ fn check(record: &RoundRecord) -> CheckResult {
         let alive = pods.values().filter(|(_, terminating)| !terminating).count();
         let available = pods.values().filter(|(available, _)| *available).count();
         if alive > phase.larger + SLACK {
-            result.add(format!("{alive} pods at revision {revision}, of at most {}", phase.larger + SLACK), Vec::new());
+            result.add(
+                format!("{alive} pods at revision {revision}, of at most {}", phase.larger + SLACK),
+                Vec::new(),
+            );
         }
         if converged && available + SLACK < phase.smaller {
             let needed = phase.smaller - SLACK;
-            result.add(format!("{available} available pods at revision {revision}, of at least {needed}"), Vec::new());
+            result.add(
+                format!("{available} available pods at revision {revision}, of at least {needed}"),
+                Vec::new(),
+            );
         }
     }
     for op in ops.iter().filter(|op| op.f == "settle" && op.failed()) {
@@ -59,7 +65,8 @@ fn check(record: &RoundRecord) -> CheckResult {
     }
     if !ops.is_empty() {
         let rolls = ops.iter().filter(|op| op.f == "roll" && op.result().is_some()).count();
-        result.checked = format!("{events} changes of pods, {rolls} rolls, {} convergences", phases.len());
+        result.checked =
+            format!("{events} changes of pods, {rolls} rolls, {} convergences", phases.len());
     }
     result
 }
@@ -80,14 +87,23 @@ fn phases(ops: &[&Op]) -> Vec<Phase> {
     for op in ops {
         match op.f {
             "create" | "scale" => {
-                sizes.extend(["from", "to"].iter().filter_map(|side| op.input[*side].as_u64()).map(|n| n as usize));
+                sizes.extend(
+                    ["from", "to"]
+                        .iter()
+                        .filter_map(|side| op.input[*side].as_u64())
+                        .map(|n| n as usize),
+                );
             }
             "converge" | "settle" => {
                 let size = op.input.as_u64().unwrap_or(0) as usize;
                 sizes.push(size);
-                let Some(until) = op.result().and_then(|result| result["revision"].as_u64()) else { continue };
-                let (smaller, larger) =
-                    (sizes.iter().copied().min().unwrap_or(size), sizes.iter().copied().max().unwrap_or(size));
+                let Some(until) = op.result().and_then(|result| result["revision"].as_u64()) else {
+                    continue;
+                };
+                let (smaller, larger) = (
+                    sizes.iter().copied().min().unwrap_or(size),
+                    sizes.iter().copied().max().unwrap_or(size),
+                );
                 phases.push(Phase { until, smaller, larger });
                 sizes = vec![size];
             }
@@ -123,19 +139,29 @@ mod tests {
             op("create", json!({"from": 0, "to": 2}), End::Ok(Value::Null)),
             op("converge", json!(2), End::Ok(json!({"revision": 10}))),
             op("roll", json!("1"), End::Ok(Value::Null)),
-            op("settle", json!(2), if settled { End::Ok(json!({"revision": 20})) } else { End::Fail(String::new()) }),
+            op(
+                "settle",
+                json!(2),
+                if settled { End::Ok(json!({"revision": 20})) } else { End::Fail(String::new()) },
+            ),
         ];
         check(&RoundRecord { ops, ..RoundRecord::default() }).anomalies.len()
     }
 
     #[test]
     fn every_revision_is_within_surge_and_unavailability() {
-        let up = |revision: u64, name: &str, available: bool| json!([revision, name, true, available, false]);
+        let up = |revision: u64, name: &str, available: bool| {
+            json!([revision, name, true, available, false])
+        };
         let gone = |revision: u64, name: &str| json!([revision, name, false, false, false]);
         let base = [up(1, "a", true), up(2, "b", true)];
         let with = |more: &[Value]| Value::Array([&base, more].concat());
         assert_eq!(anomalies(with(&[up(11, "c", true), gone(12, "a")]), true), 0);
-        assert_eq!(anomalies(with(&[up(11, "c", true), up(12, "d", true)]), true), 1, "one too many");
+        assert_eq!(
+            anomalies(with(&[up(11, "c", true), up(12, "d", true)]), true),
+            1,
+            "one too many"
+        );
         assert_eq!(anomalies(with(&[gone(11, "a"), gone(12, "b")]), true), 1, "one too few");
         assert_eq!(anomalies(with(&[]), false), 1, "it never converged");
     }

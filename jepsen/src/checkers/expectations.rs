@@ -15,7 +15,8 @@ fn check(record: &RoundRecord) -> CheckResult {
     let mut result = CheckResult::default();
     for (before, op) in record.of("expectations").enumerate() {
         if let End::Fail(why) = &op.end {
-            result.add(format!("{}, at {:.3} s: {why}", op.f, op.invoked.as_secs_f64()), Vec::new());
+            result
+                .add(format!("{}, at {:.3} s: {why}", op.f, op.invoked.as_secs_f64()), Vec::new());
         }
         result.checked = format!("{} checks", before + 1);
     }

@@ -25,22 +25,34 @@ fn check(record: &RoundRecord) -> CheckResult {
         let wrong = match &read.end {
             End::Ok(items) if read.f == "past" => {
                 lists += 1;
-                (*items != read.input["seen"]).then(|| format!("is not what a client saw at {}", read.input["at"]))
+                (*items != read.input["seen"])
+                    .then(|| format!("is not what a client saw at {}", read.input["at"]))
             }
             End::Ok(Value::Array(changes)) => {
                 histories += 1;
-                check_changes(read, changes, writes.get(read.key.as_str()).map_or(&[], Vec::as_slice))
+                check_changes(
+                    read,
+                    changes,
+                    writes.get(read.key.as_str()).map_or(&[], Vec::as_slice),
+                )
             }
             // No round lasts until its history expires.
-            End::Refused { reason, why } if reason != "TooManyRequests" => Some(format!("is refused: {why}")),
+            End::Refused { reason, why } if reason != "TooManyRequests" => {
+                Some(format!("is refused: {why}"))
+            }
             // A master notices a hole in an object's changes. No fault excuses one, as faults excuse other failed reads.
-            End::Fail(why) if why.contains("the history cannot be read") && why.ends_with(" is missing") => {
+            End::Fail(why)
+                if why.contains("the history cannot be read") && why.ends_with(" is missing") =>
+            {
                 Some(format!("has a hole: {why}"))
             }
             _ => None,
         };
         if let Some(wrong) = wrong {
-            result.add(format!("the past of {} at m{} {wrong}", read.key, read.master + 1), vec![read.clone()]);
+            result.add(
+                format!("the past of {} at m{} {wrong}", read.key, read.master + 1),
+                vec![read.clone()],
+            );
         }
     }
     if lists + histories > 0 {
@@ -58,26 +70,33 @@ fn check_changes(read: &Op, changes: &[Value], writes: &[&Op]) -> Option<String>
         }
         before = &change["version"];
     }
-    let is_certain = |op: &Op| op.result().is_some() && op.completed.is_some_and(|at| at < read.invoked);
+    let is_certain =
+        |op: &Op| op.result().is_some() && op.completed.is_some_and(|at| at < read.invoked);
     let is_possible = |op: &Op| !op.failed() && read.completed.is_none_or(|at| op.invoked < at);
     let (deletions, puts): (Vec<&Op>, Vec<&Op>) = writes.iter().partition(|op| op.f == "delete");
-    let mut versions: Vec<&Value> = changes.iter().map(|it| &it["version"]).filter(|it| !it.is_null()).collect();
+    let mut versions: Vec<&Value> =
+        changes.iter().map(|it| &it["version"]).filter(|it| !it.is_null()).collect();
     let deleted = changes.len() - versions.len();
-    let [least, most] =
-        [&is_certain as &dyn Fn(&Op) -> bool, &is_possible].map(|is| deletions.iter().filter(|op| is(op)).count());
+    let [least, most] = [&is_certain as &dyn Fn(&Op) -> bool, &is_possible]
+        .map(|is| deletions.iter().filter(|op| is(op)).count());
     if !(least..=most).contains(&deleted) {
         return Some(format!("has {deleted} deletions, not {least} to {most}"));
     }
     for put in puts.into_iter().filter(|op| is_possible(op)) {
-        let is_written =
-            |version: &&Value| put.result().map_or(version[0] == put.input, |ok| ok["version"] == **version);
+        let is_written = |version: &&Value| {
+            put.result().map_or(version[0] == put.input, |ok| ok["version"] == **version)
+        };
         match versions.iter().position(is_written) {
             Some(index) => drop(versions.swap_remove(index)),
-            None if is_certain(put) => return Some(format!("lacks {}, which was acknowledged before", put.input)),
+            None if is_certain(put) => {
+                return Some(format!("lacks {}, which was acknowledged before", put.input));
+            }
             None => {}
         }
     }
-    versions.first().map(|version| format!("has the version {version}, which no write accounts for"))
+    versions
+        .first()
+        .map(|version| format!("has the version {version}, which no write accounts for"))
 }
 
 #[cfg(test)]
@@ -91,8 +110,19 @@ mod tests {
     #[test]
     fn changes_are_the_writes_that_may_have_happened() {
         let op = |second, f, input, end| {
-            let (invoked, completed) = (Duration::from_secs(second), Some(Duration::from_secs(second)));
-            Op { process: 0, workload: "history", f, key: "a".to_owned(), input, master: 0, invoked, completed, end }
+            let (invoked, completed) =
+                (Duration::from_secs(second), Some(Duration::from_secs(second)));
+            Op {
+                process: 0,
+                workload: "history",
+                f,
+                key: "a".to_owned(),
+                input,
+                master: 0,
+                invoked,
+                completed,
+                end,
+            }
         };
         let writes = [
             op(1, "create", json!(1), End::Ok(json!({"version": [1, 10]}))),
@@ -111,9 +141,11 @@ mod tests {
         ] {
             let versions = versions.as_array().unwrap();
             let before = std::iter::once(&Value::Null).chain(versions);
-            let changes =
-                before.zip(versions).map(|(previous, version)| json!({"previous": previous, "version": version}));
-            let ops = [&writes[..], &[op(5, "changes", Value::Null, End::Ok(changes.collect()))]].concat();
+            let changes = before
+                .zip(versions)
+                .map(|(previous, version)| json!({"previous": previous, "version": version}));
+            let ops = [&writes[..], &[op(5, "changes", Value::Null, End::Ok(changes.collect()))]]
+                .concat();
             assert_eq!(
                 check(&RoundRecord { ops, ..RoundRecord::default() }).anomalies.len(),
                 anomalies,
@@ -126,12 +158,24 @@ mod tests {
     fn a_read_may_fail_but_not_for_a_missing_change() {
         for (why, anomalies) in [
             ("no answer within 5s", 0),
-            ("500 Internal Server Error: the history cannot be read: the change at revision 400 is missing", 1),
+            (
+                "500 Internal Server Error: the history cannot be read: the change at revision 400 is missing",
+                1,
+            ),
         ] {
             let (key, input, end) = ("a".to_owned(), Value::Null, End::Fail(why.to_owned()));
             let (invoked, completed) = (Duration::ZERO, Some(Duration::ZERO));
-            let read =
-                Op { process: 0, workload: "history", f: "changes", key, input, master: 0, invoked, completed, end };
+            let read = Op {
+                process: 0,
+                workload: "history",
+                f: "changes",
+                key,
+                input,
+                master: 0,
+                invoked,
+                completed,
+                end,
+            };
             let record = RoundRecord { ops: vec![read], ..RoundRecord::default() };
             assert_eq!(check(&record).anomalies.len(), anomalies, "{why}");
         }

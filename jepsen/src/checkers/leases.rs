@@ -8,8 +8,11 @@ use crate::common::history::Op;
 use crate::common::record::RoundRecord;
 
 /// The checker.
-pub static CHECKER: Checker =
-    Checker { name: "leases", text: "no lease ends before its time, counted from its last renewal", check };
+pub static CHECKER: Checker = Checker {
+    name: "leases",
+    text: "no lease ends before its time, counted from its last renewal",
+    check,
+};
 
 /// What a lease may lack by the clock of its holder: the way of the answer through a busy master and a busy client.
 const ANSWER_DELAY: Duration = Duration::from_millis(300);
@@ -33,9 +36,12 @@ fn check(record: &RoundRecord) -> CheckResult {
 fn check_lease(record: &RoundRecord, ops: &[&Op], result: &mut CheckResult) {
     let Some(put) = ops.iter().find(|op| op.f == "put" && op.result().is_some()) else { return };
     let Some(put_at) = put.completed else { return };
-    let revoked = ops.iter().filter(|op| op.f == "revoke" && !op.failed()).map(|op| op.invoked).min();
+    let revoked =
+        ops.iter().filter(|op| op.f == "revoke" && !op.failed()).map(|op| op.invoked).min();
     for read in ops.iter().filter(|op| op.f == "read" && op.invoked > put_at) {
-        let (Some(there), Some(ended)) = (read.result().and_then(serde_json::Value::as_bool), read.completed) else {
+        let (Some(there), Some(ended)) =
+            (read.result().and_then(serde_json::Value::as_bool), read.completed)
+        else {
             continue;
         };
         if there || revoked.is_some_and(|at| at < ended) {
@@ -44,7 +50,10 @@ fn check_lease(record: &RoundRecord, ops: &[&Op], result: &mut CheckResult) {
         let alive = ops
             .iter()
             .filter(|op| ["grant", "renew"].contains(&op.f) && op.result().is_some())
-            .find(|op| op.completed.is_some_and(|at| at < read.invoked) && ended < promised_until(record, op));
+            .find(|op| {
+                op.completed.is_some_and(|at| at < read.invoked)
+                    && ended < promised_until(record, op)
+            });
         if let Some(renewal) = alive {
             let left = promised_until(record, renewal) - ended;
             result.add(
@@ -114,7 +123,13 @@ mod tests {
         let second = Duration::from_secs(1);
         let until = |master: usize, ignores_speed: bool| {
             let impact = Impact::down("pause m2".to_owned(), [1].into());
-            let faults = vec![InjectedFault { nemesis: "pause", impact, begun: second, ended: None, recovered: None }];
+            let faults = vec![InjectedFault {
+                nemesis: "pause",
+                impact,
+                begun: second,
+                ended: None,
+                recovered: None,
+            }];
             let renewal = Op {
                 process: 0,
                 workload: "lease",
@@ -126,7 +141,10 @@ mod tests {
                 completed: Some(second * 3),
                 end: End::Ok(json!(5)),
             };
-            promised_until(&RoundRecord { faults, ignores_speed, ..RoundRecord::default() }, &renewal)
+            promised_until(
+                &RoundRecord { faults, ignores_speed, ..RoundRecord::default() },
+                &renewal,
+            )
         };
         assert_eq!(until(0, false), second * 8 - ANSWER_DELAY);
         assert_eq!(until(1, false), second * 6, "the pause may have delayed the answer");

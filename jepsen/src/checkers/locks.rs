@@ -5,14 +5,19 @@ use crate::common::history::Op;
 use crate::common::record::RoundRecord;
 
 /// The checker.
-pub static CHECKER: Checker =
-    Checker { name: "locks", text: "no client writes under a lock that another has acquired since", check };
+pub static CHECKER: Checker = Checker {
+    name: "locks",
+    text: "no client writes under a lock that another has acquired since",
+    check,
+};
 
 fn check(record: &RoundRecord) -> CheckResult {
     // (revision, token, call): an acquisition is its own token.
     let mut held: Vec<(u64, u64, &Op)> = Vec::new();
     for op in record.of("lock") {
-        let Some(revision) = op.result().and_then(|result| result["revision"].as_u64()) else { continue };
+        let Some(revision) = op.result().and_then(|result| result["revision"].as_u64()) else {
+            continue;
+        };
         let token = if op.f == "acquire" { Some(revision) } else { op.input.as_u64() };
         held.extend(token.map(|token| (revision, token, op)));
     }
@@ -21,11 +26,16 @@ fn check(record: &RoundRecord) -> CheckResult {
     for pair in held.windows(2) {
         let ((at, token, before), (later, other, op)) = (pair[0], pair[1]);
         if other < token {
-            let text = format!("the holder since {other} wrote at {later}, after the one since {token} at {at}");
+            let text = format!(
+                "the holder since {other} wrote at {later}, after the one since {token} at {at}"
+            );
             result.add(text, vec![before.clone(), op.clone()]);
         }
         if at == later && before.f == "acquire" && op.f == "acquire" {
-            result.add(format!("two took the lock at revision {at}"), vec![before.clone(), op.clone()]);
+            result.add(
+                format!("two took the lock at revision {at}"),
+                vec![before.clone(), op.clone()],
+            );
         }
     }
     if !held.is_empty() {

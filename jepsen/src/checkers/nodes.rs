@@ -23,8 +23,12 @@ fn check(record: &RoundRecord) -> CheckResult {
         let (revision, name) = (&event[0], event[1].as_str().unwrap_or_default());
         let taints = event[3].as_array().map_or(0, Vec::len);
         let what = match event[2].as_str() {
-            Some("Unknown") => format!("{name} is called Unknown at revision {revision}, though its agent runs"),
-            _ if taints > 0 => format!("{name} evicts its pods at revision {revision}, though its agent runs"),
+            Some("Unknown") => {
+                format!("{name} is called Unknown at revision {revision}, though its agent runs")
+            }
+            _ if taints > 0 => {
+                format!("{name} evicts its pods at revision {revision}, though its agent runs")
+            }
             _ => continue,
         };
         found.entry(name.to_owned()).or_insert(what);
@@ -65,7 +69,11 @@ mod tests {
             assert_eq!(check(&record).anomalies.len(), expected, "{why}");
         };
         found(json!([[1, "n1", "", []], [2, "n1", "True", []]]), 0, "it registered and is ready");
-        found(json!([[1, "n1", "True", []], [2, "n1", "Unknown", []], [3, "n1", "Unknown", ["x"]]]), 1, "given up");
+        found(
+            json!([[1, "n1", "True", []], [2, "n1", "Unknown", []], [3, "n1", "Unknown", ["x"]]]),
+            1,
+            "given up",
+        );
         found(json!([[1, "n1", "True", ["x"]], [2, "n2", "Unknown", []]]), 2, "two are given up");
     }
 }

@@ -22,7 +22,10 @@ fn check(record: &RoundRecord) -> CheckResult {
             End::Ok(_) => done += 1,
             _ if is_prevented(record, op) => prevented += 1,
             End::Info(why) | End::Fail(why) | End::Refused { why, .. } => {
-                result.add(format!("{} {}: {why}", op.f, op.input.as_str().unwrap_or_default()), vec![op.clone()]);
+                result.add(
+                    format!("{} {}: {why}", op.f, op.input.as_str().unwrap_or_default()),
+                    vec![op.clone()],
+                );
             }
         }
     }
@@ -38,7 +41,8 @@ fn is_prevented(record: &RoundRecord, command: &Op) -> bool {
     record.faults.iter().any(|fault| {
         let over = fault.recovered.unwrap_or(Duration::MAX);
         let is_own = fault.nemesis == "demote" || fault.nemesis == "join";
-        let weighs = fault.impact.slows || !fault.impact.cut.is_empty() || !fault.impact.down.is_empty();
+        let weighs =
+            fault.impact.slows || !fault.impact.cut.is_empty() || !fault.impact.down.is_empty();
         !is_own && weighs && fault.begun <= until && over >= command.invoked
     })
 }

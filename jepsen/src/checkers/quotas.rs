@@ -10,15 +10,24 @@ use crate::common::record::RoundRecord;
 use crate::workloads::quota::LIMIT;
 
 /// The checker.
-pub static CHECKER: Checker = Checker { name: "quotas", text: "no quota is exceeded at any revision", check };
+pub static CHECKER: Checker =
+    Checker { name: "quotas", text: "no quota is exceeded at any revision", check };
 
 fn check(record: &RoundRecord) -> CheckResult {
-    let Some(events) = record.of("quota").find_map(|op| op.result()?.as_array()) else { return CheckResult::default() };
-    let refused =
-        record.of("quota").filter(|op| matches!(&op.end, End::Refused { reason, .. } if reason == "Forbidden"));
-    let mut result = CheckResult::clean(format!("{} changes, {} creations refused", events.len(), refused.count()));
+    let Some(events) = record.of("quota").find_map(|op| op.result()?.as_array()) else {
+        return CheckResult::default();
+    };
+    let refused = record
+        .of("quota")
+        .filter(|op| matches!(&op.end, End::Refused { reason, .. } if reason == "Forbidden"));
+    let mut result = CheckResult::clean(format!(
+        "{} changes, {} creations refused",
+        events.len(),
+        refused.count()
+    ));
     if let Some(revision) = exceeded_at(events) {
-        result.add(format!("there are more than {LIMIT} Secrets at revision {revision}"), Vec::new());
+        result
+            .add(format!("there are more than {LIMIT} Secrets at revision {revision}"), Vec::new());
     }
     result
 }
@@ -46,7 +55,13 @@ mod tests {
 
     #[test]
     fn the_first_revision_beyond_the_limit_is_found() {
-        let events = json!([[1, "a", true], [2, "b", true], [3, "a", false], [4, "c", true], [5, "a", true]]);
+        let events = json!([
+            [1, "a", true],
+            [2, "b", true],
+            [3, "a", false],
+            [4, "c", true],
+            [5, "a", true]
+        ]);
         assert_eq!(exceeded_at(events.as_array().unwrap()), Some(5));
     }
 }

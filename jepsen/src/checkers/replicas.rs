@@ -4,14 +4,19 @@ use crate::common::checker::{CheckResult, Checker};
 use crate::common::record::RoundRecord;
 
 /// The checker.
-pub static CHECKER: Checker =
-    Checker { name: "replicas", text: "at one revision every master holds the same objects, byte by byte", check };
+pub static CHECKER: Checker = Checker {
+    name: "replicas",
+    text: "at one revision every master holds the same objects, byte by byte",
+    check,
+};
 
 fn check(record: &RoundRecord) -> CheckResult {
     let mut result = CheckResult::default();
     for replica in &record.replicas {
         let first = record.replicas.iter().find(|other| other.resource == replica.resource);
-        if let Some(first) = first.filter(|first| (first.hash, first.revision) != (replica.hash, replica.revision)) {
+        if let Some(first) =
+            first.filter(|first| (first.hash, first.revision) != (replica.hash, replica.revision))
+        {
             result.add(
                 format!(
                     "m{} and m{} hold different {} at revision {}: {} and {} objects",

@@ -18,8 +18,11 @@ const CLOCK_MARGIN: Duration = Duration::from_secs(2);
 const CLOCK_GAP: Duration = Duration::from_secs(10);
 
 /// The checker.
-pub static CHECKER: Checker =
-    Checker { name: "restores", text: "a restore to a revision or a time equals what a client saw then", check };
+pub static CHECKER: Checker = Checker {
+    name: "restores",
+    text: "a restore to a revision or a time equals what a client saw then",
+    check,
+};
 
 /// The field is not named `revision`, because the checker of revisions would take a restore for a stale read.
 fn revision(op: &Op) -> Option<u64> {
@@ -27,31 +30,43 @@ fn revision(op: &Op) -> Option<u64> {
 }
 
 fn check(record: &RoundRecord) -> CheckResult {
-    let (mut lists, restores): (Vec<&Op>, Vec<&Op>) = record.of("restore").partition(|op| op.f == "list");
+    let (mut lists, restores): (Vec<&Op>, Vec<&Op>) =
+        record.of("restore").partition(|op| op.f == "list");
     lists.retain(|list| list.result().is_some());
     let mut result = CheckResult::default();
     for restore in &restores {
         let wrong = match restore.result() {
-            Some(found) => {
-                check_point(record, &lists, restore, found).or_else(|| check_content(record, &lists, restore))
-            }
+            Some(found) => check_point(record, &lists, restore, found)
+                .or_else(|| check_content(record, &lists, restore)),
             None => Some(format!("failed: {:?}", restore.end)),
         };
         if let Some(wrong) = wrong {
-            result.add(format!("the restore {} {} {wrong}", restore.f, restore.input), vec![(*restore).clone()]);
+            result.add(
+                format!("the restore {} {} {wrong}", restore.f, restore.input),
+                vec![(*restore).clone()],
+            );
         }
     }
     if !restores.is_empty() {
-        let refused = restores.iter().filter_map(|it| it.result()).filter(|found| found["refused"] == true).count();
-        result.checked =
-            format!("{} restores, {refused} of them refused, against {} lists", restores.len(), lists.len());
+        let refused = restores
+            .iter()
+            .filter_map(|it| it.result())
+            .filter(|found| found["refused"] == true)
+            .count();
+        result.checked = format!(
+            "{} restores, {refused} of them refused, against {} lists",
+            restores.len(),
+            lists.len()
+        );
     }
     result
 }
 
 /// Whether it has reached the right revision. After a refusal, that is the revision which `--nearest` gave.
 fn check_point(record: &RoundRecord, lists: &[&Op], restore: &Op, found: &Value) -> Option<String> {
-    let has_fault = |names: &[&str]| record.faults.iter().any(|it| names.iter().any(|name| it.nemesis.contains(name)));
+    let has_fault = |names: &[&str]| {
+        record.faults.iter().any(|it| names.iter().any(|name| it.nemesis.contains(name)))
+    };
     let reached = revision(restore);
     let was_refused = found["refused"] == true;
     // A compaction, or a leader of an earlier release, may leave a gap.
@@ -70,11 +85,15 @@ fn check_point(record: &RoundRecord, lists: &[&Op], restore: &Op, found: &Value)
 
             // A master that has restarted knows no times of earlier changes.
             let is_calm = record.faults.iter().all(|it| {
-                it.begun > time + 5 * LATENESS_MAX || it.recovered.is_some_and(|at| at + LATENESS_MAX < time)
+                it.begun > time + 5 * LATENESS_MAX
+                    || it.recovered.is_some_and(|at| at + LATENESS_MAX < time)
             });
-            let earlier = lists.iter().rfind(|list| list.completed.is_some_and(|at| at + LATENESS_MAX < time));
+            let earlier = lists
+                .iter()
+                .rfind(|list| list.completed.is_some_and(|at| at + LATENESS_MAX < time));
             let later = lists.iter().find(|list| list.invoked > time + LATENESS_MAX / 100);
-            let is_recent = has_gap || !is_calm || reached >= earlier.and_then(|list| revision(list));
+            let is_recent =
+                has_gap || !is_calm || reached >= earlier.and_then(|list| revision(list));
             is_recent && later.is_none_or(|list| reached <= revision(list))
         }
     };
@@ -98,7 +117,8 @@ fn check_content(record: &RoundRecord, lists: &[&Op], restore: &Op) -> Option<St
     let reached = revision(restore);
     let before = lists.iter().rfind(|list| revision(list) <= reached)?;
     let after = lists.iter().find(|list| revision(list) >= reached).unwrap_or(before);
-    let are_adjacent = !record.of("restore").any(|op| before.invoked < op.invoked && op.invoked < after.invoked);
+    let are_adjacent =
+        !record.of("restore").any(|op| before.invoked < op.invoked && op.invoked < after.invoked);
     let content = |op: &Op| op.result().map(|result| result["content"].clone());
     let is_seen = content(restore) == content(before) || content(restore) == content(after);
     (are_adjacent && !is_seen).then(|| "is not what the client saw".to_owned())
@@ -128,7 +148,9 @@ mod tests {
         let list = |at: u64| op(at, "list", json!({"position": at, "content": at}));
         let mut ops: Vec<Op> = (10..100).step_by(10).map(list).collect();
         ops.push(op(100, f, found));
-        check(&RoundRecord { ops, faults: faults.to_vec(), ..RoundRecord::default() }).anomalies.is_empty()
+        check(&RoundRecord { ops, faults: faults.to_vec(), ..RoundRecord::default() })
+            .anomalies
+            .is_empty()
     }
 
     #[test]
@@ -154,8 +176,13 @@ mod tests {
     fn a_clock_fault_excuses_only_the_times_near_it() {
         let ended = Some(Duration::from_secs(64));
         let impact = Impact { clock_step_s: Some(-40), ..Impact::default() };
-        let faults =
-            [InjectedFault { nemesis: "clock", impact, begun: Duration::from_secs(60), ended, recovered: ended }];
+        let faults = [InjectedFault {
+            nemesis: "clock",
+            impact,
+            begun: Duration::from_secs(60),
+            ended,
+            recovered: ended,
+        }];
         for (second, expected) in [(15, false), (22, true), (40, false), (62, true), (70, false)] {
             let found = json!({"position": 90, "content": 90});
             assert_eq!(is_accepted("at-time", second, found, &faults), expected, "{second}");

@@ -21,7 +21,8 @@ fn check(record: &RoundRecord) -> CheckResult {
     let numbered: Vec<(&Op, u64)> =
         record.ops.iter().filter_map(|op| Some((op, op.result()?["revision"].as_u64()?))).collect();
     let mut result = CheckResult::default();
-    let writes: Vec<(&Op, u64)> = numbered.iter().copied().filter(|(op, _)| WRITES.contains(&op.f)).collect();
+    let writes: Vec<(&Op, u64)> =
+        numbered.iter().copied().filter(|(op, _)| WRITES.contains(&op.f)).collect();
     ordered(&writes, true, &mut result);
     twice(&writes, &mut result);
     // Reads of one object, or lists, may repeat a revision.
@@ -56,7 +57,10 @@ fn ordered(ops: &[(&Op, u64)], strictly: bool, result: &mut CheckResult) {
         if let Some((before, high)) = highest
             && (*revision < high || (strictly && *revision == high))
         {
-            let text = format!("{} of {} at revision {revision}, after {high} had been seen", op.f, op.key);
+            let text = format!(
+                "{} of {} at revision {revision}, after {high} had been seen",
+                op.f, op.key
+            );
             result.add(text, vec![before.clone(), (*op).clone()]);
         }
     }
@@ -67,7 +71,10 @@ fn twice(writes: &[(&Op, u64)], result: &mut CheckResult) {
     let mut owners: BTreeMap<u64, &Op> = BTreeMap::new();
     for (op, revision) in writes {
         if let Some(other) = owners.insert(*revision, op) {
-            result.add(format!("two writes have revision {revision}"), vec![other.clone(), (*op).clone()]);
+            result.add(
+                format!("two writes have revision {revision}"),
+                vec![other.clone(), (*op).clone()],
+            );
         }
     }
 }

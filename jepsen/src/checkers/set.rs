@@ -8,8 +8,11 @@ use crate::common::history::Op;
 use crate::common::record::RoundRecord;
 
 /// The checker.
-pub static CHECKER: Checker =
-    Checker { name: "set", text: "every acknowledged member is in every later list, and no other is", check };
+pub static CHECKER: Checker = Checker {
+    name: "set",
+    text: "every acknowledged member is in every later list, and no other is",
+    check,
+};
 
 fn check(record: &RoundRecord) -> CheckResult {
     let mut sets: BTreeMap<&str, (Vec<&Op>, Vec<&Op>)> = BTreeMap::new();
@@ -36,14 +39,16 @@ fn check_read(set: &str, adds: &[&Op], read: &Op, result: &mut CheckResult) {
     let Some(found) = read.result().and_then(|result| result["members"].as_array()) else { return };
     let list: Vec<u64> = found.iter().filter_map(serde_json::Value::as_u64).collect();
     let members: BTreeSet<u64> = list.iter().copied().collect();
-    let shown = |op: &Op| format!("{set} as m{} listed it at {}", op.master + 1, seconds(op.invoked));
+    let shown =
+        |op: &Op| format!("{set} as m{} listed it at {}", op.master + 1, seconds(op.invoked));
     if members.len() != list.len() {
         result.add(format!("{} holds a member twice", shown(read)), vec![read.clone()]);
     }
     let mut possible = BTreeSet::new();
     for add in adds {
         let Some(member) = add.input.as_u64() else { continue };
-        let acknowledged = add.result().is_some() && add.completed.is_some_and(|at| at < read.invoked);
+        let acknowledged =
+            add.result().is_some() && add.completed.is_some_and(|at| at < read.invoked);
         if acknowledged && !members.contains(&member) {
             let text = format!("{} lacks {member}, which was acknowledged before", shown(read));
             result.add(text, vec![(*add).clone(), read.clone()]);
@@ -53,7 +58,10 @@ fn check_read(set: &str, adds: &[&Op], read: &Op, result: &mut CheckResult) {
         }
     }
     for unknown in members.difference(&possible) {
-        result.add(format!("{} holds {unknown}, which no client had added", shown(read)), vec![read.clone()]);
+        result.add(
+            format!("{} holds {unknown}, which no client had added", shown(read)),
+            vec![read.clone()],
+        );
     }
 }
 

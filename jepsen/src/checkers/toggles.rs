@@ -27,7 +27,12 @@ fn check(record: &RoundRecord) -> CheckResult {
         let Some((step, is_served)) = step.zip(op.result()) else { continue };
         judged += 1;
         if *is_served != (step.f == "open") {
-            let text = format!("{} ignores the acknowledged {} of {}", cluster::name(op.master), step.f, op.key);
+            let text = format!(
+                "{} ignores the acknowledged {} of {}",
+                cluster::name(op.master),
+                step.f,
+                op.key
+            );
             result.add(text, vec![step.clone(), op.clone()]);
         }
     }
@@ -50,12 +55,25 @@ mod tests {
     fn only_an_acknowledged_removal_must_hold() {
         for (removal, anomalies) in [(End::Ok(Value::Null), 1), (End::Info(String::new()), 0)] {
             let recorder = Recorder::new(Instant::now());
-            for (f, end) in [("close", removal), ("probe", End::Ok(true.into())), ("probe", End::Ok(false.into()))] {
-                let call = Call { process: 0, workload: "rbac", f, key: String::new(), input: Value::Null, master: 0 };
+            for (f, end) in [
+                ("close", removal),
+                ("probe", End::Ok(true.into())),
+                ("probe", End::Ok(false.into())),
+            ] {
+                let call = Call {
+                    process: 0,
+                    workload: "rbac",
+                    f,
+                    key: String::new(),
+                    input: Value::Null,
+                    master: 0,
+                };
                 recorder.complete(recorder.invoke(call), end);
             }
             assert_eq!(
-                check(&RoundRecord { ops: recorder.ops(), ..RoundRecord::default() }).anomalies.len(),
+                check(&RoundRecord { ops: recorder.ops(), ..RoundRecord::default() })
+                    .anomalies
+                    .len(),
                 anomalies
             );
         }

@@ -4,8 +4,11 @@ use crate::common::checker::{CheckResult, Checker};
 use crate::common::record::RoundRecord;
 
 /// The checker.
-pub static CHECKER: Checker =
-    Checker { name: "undo", text: "the undo of a deletion restores an equal set of objects", check };
+pub static CHECKER: Checker = Checker {
+    name: "undo",
+    text: "the undo of a deletion restores an equal set of objects",
+    check,
+};
 
 fn check(record: &RoundRecord) -> CheckResult {
     let (mut result, mut done, mut repeated) = (CheckResult::default(), 0, 0);
@@ -13,9 +16,15 @@ fn check(record: &RoundRecord) -> CheckResult {
         let Some(outcome) = op.result() else { continue };
         (done, repeated) = (done + 1, repeated + usize::from(outcome["attempts"] != 1));
         let (before, after) = (&op.input["before"], &outcome["after"]);
-        let mut names = [before, after].into_iter().filter_map(|all| all.as_object()).flat_map(|all| all.keys());
+        let mut names = [before, after]
+            .into_iter()
+            .filter_map(|all| all.as_object())
+            .flat_map(|all| all.keys());
         if let Some(name) = names.find(|name| before[name] != after[name]) {
-            let text = format!("after the undo of {}, {name} is {}, not {}", op.key, after[name], before[name]);
+            let text = format!(
+                "after the undo of {}, {name} is {}, not {}",
+                op.key, after[name], before[name]
+            );
             result.add(text, vec![op.clone()]);
         }
     }

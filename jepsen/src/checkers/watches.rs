@@ -45,8 +45,10 @@ fn read(op: &Op) -> Option<Stream<'_>> {
         let key = event[2].as_str()?.to_owned();
         Some((event[1].as_u64()?, Event { kind, key, value: event[3].as_u64() }))
     });
-    let bookmarks =
-        result["bookmarks"].as_array()?.iter().filter_map(|b| Some((b[0].as_u64()? as usize, b[1].as_u64()?)));
+    let bookmarks = result["bookmarks"]
+        .as_array()?
+        .iter()
+        .filter_map(|b| Some((b[0].as_u64()? as usize, b[1].as_u64()?)));
     Some(Stream {
         op,
         from: op.input["from"].as_u64()?,
@@ -58,7 +60,8 @@ fn read(op: &Op) -> Option<Stream<'_>> {
 }
 
 fn check(record: &RoundRecord) -> CheckResult {
-    let streams: Vec<Stream<'_>> = record.of("watch").filter(|op| op.f == "watch").filter_map(read).collect();
+    let streams: Vec<Stream<'_>> =
+        record.of("watch").filter(|op| op.f == "watch").filter_map(read).collect();
     let (mut result, floor) = (CheckResult::default(), floor(record));
     for stream in &streams {
         ordered(stream, &mut result);
@@ -74,7 +77,8 @@ fn check(record: &RoundRecord) -> CheckResult {
     alternating(&streams, &known, &mut result);
     let events: usize = streams.iter().map(|stream| stream.events.len()).sum();
     if !streams.is_empty() {
-        result.checked = format!("{events} events on {} streams, {} revisions", streams.len(), known.len());
+        result.checked =
+            format!("{events} events on {} streams, {} revisions", streams.len(), known.len());
     }
     result
 }
@@ -85,7 +89,9 @@ fn excerpt(stream: &Stream<'_>, around: u64) -> Op {
     if let crate::common::history::End::Ok(result) = &mut op.end
         && let Some(events) = result["events"].as_array_mut()
     {
-        events.retain(|event| event[1].as_u64().is_some_and(|revision| revision.abs_diff(around) < 20));
+        events.retain(|event| {
+            event[1].as_u64().is_some_and(|revision| revision.abs_diff(around) < 20)
+        });
     }
     op
 }
@@ -95,7 +101,10 @@ fn ordered(stream: &Stream<'_>, result: &mut CheckResult) {
     let mut last = stream.from;
     for (revision, event) in &stream.events {
         if *revision <= last {
-            let text = format!("an event of {} at revision {revision} came when {last} had been reached", event.key);
+            let text = format!(
+                "an event of {} at revision {revision} came when {last} had been reached",
+                event.key
+            );
             result.add(text, vec![excerpt(stream, *revision)]);
         }
         last = last.max(*revision);
@@ -108,7 +117,10 @@ fn bookmarked(stream: &Stream<'_>, result: &mut CheckResult) {
         let late = stream.events.iter().skip(*before).find(|(other, _)| other <= revision);
         let early = stream.events.iter().take(*before).find(|(other, _)| other > revision);
         if let Some((other, event)) = late.or(early) {
-            let text = format!("a bookmark says {revision}, and an event of {} has revision {other}", event.key);
+            let text = format!(
+                "a bookmark says {revision}, and an event of {} has revision {other}",
+                event.key
+            );
             result.add(text, vec![excerpt(stream, *revision)]);
         }
     }
@@ -132,8 +144,14 @@ fn floor(record: &RoundRecord) -> u64 {
 
 /// A stream that waited for a revision saw it.
 fn arrived(stream: &Stream<'_>, result: &mut CheckResult) {
-    if let Some(until) = stream.op.input["until"].as_u64().filter(|until| !stream.too_old && stream.last < *until) {
-        let text = format!("m{} showed changes up to {} only, and not {until}", stream.op.master + 1, stream.last);
+    if let Some(until) =
+        stream.op.input["until"].as_u64().filter(|until| !stream.too_old && stream.last < *until)
+    {
+        let text = format!(
+            "m{} showed changes up to {} only, and not {until}",
+            stream.op.master + 1,
+            stream.last
+        );
         result.add(text, vec![excerpt(stream, stream.last)]);
     }
 }
@@ -146,7 +164,8 @@ fn agreed(streams: &[Stream<'_>], result: &mut CheckResult) -> BTreeMap<u64, Eve
             let (first, by) = known.entry(*revision).or_insert_with(|| (event.clone(), number));
             if first != event {
                 let text = format!("revision {revision} has two different events");
-                result.add(text, vec![excerpt(&streams[*by], *revision), excerpt(stream, *revision)]);
+                result
+                    .add(text, vec![excerpt(&streams[*by], *revision), excerpt(stream, *revision)]);
             }
         }
     }
@@ -176,21 +195,35 @@ fn reliable(stream: &Stream<'_>, known: &BTreeMap<u64, Event>, result: &mut Chec
 }
 
 /// Watches show every acknowledged write, and nothing that no client wrote.
-fn truthful(record: &RoundRecord, streams: &[Stream<'_>], known: &BTreeMap<u64, Event>, result: &mut CheckResult) {
+fn truthful(
+    record: &RoundRecord,
+    streams: &[Stream<'_>],
+    known: &BTreeMap<u64, Event>,
+    result: &mut CheckResult,
+) {
     let Some(from) = streams.iter().map(|stream| stream.from).min() else { return };
     let until = streams.iter().map(|stream| stream.last).max().unwrap_or(from);
     let mut written: BTreeMap<u64, &Op> = BTreeMap::new();
     let writes = || record.of("watch").filter(|op| op.f == "create" || op.f == "write");
     for op in writes() {
         written.extend(op.input.as_u64().map(|value| (value, op)));
-        let Some(revision) = op.result().and_then(|result| result["revision"].as_u64()) else { continue };
-        let covered = streams.iter().any(|stream| stream.from < revision && revision <= stream.last);
+        let Some(revision) = op.result().and_then(|result| result["revision"].as_u64()) else {
+            continue;
+        };
+        let covered =
+            streams.iter().any(|stream| stream.from < revision && revision <= stream.last);
         match known.get(&revision) {
             None if covered && revision <= until => {
-                result.add(format!("no watch shows the write at revision {revision}"), vec![op.clone()]);
+                result.add(
+                    format!("no watch shows the write at revision {revision}"),
+                    vec![op.clone()],
+                );
             }
             Some(event) if event.key != op.key || event.value != op.input.as_u64() => {
-                result.add(format!("watches show another write at revision {revision}"), vec![op.clone()]);
+                result.add(
+                    format!("watches show another write at revision {revision}"),
+                    vec![op.clone()],
+                );
             }
             _ => {}
         }
@@ -198,7 +231,10 @@ fn truthful(record: &RoundRecord, streams: &[Stream<'_>], known: &BTreeMap<u64, 
     for (revision, event) in known.iter().filter(|(_, event)| event.kind != "DELETED") {
         let by = event.value.and_then(|value| written.get(&value));
         if by.is_none_or(|op| op.failed() || op.key != event.key) {
-            let text = format!("revision {revision} of {} shows what no client wrote: {:?}", event.key, event.value);
+            let text = format!(
+                "revision {revision} of {} shows what no client wrote: {:?}",
+                event.key, event.value
+            );
             result.add(text, by.map(|op| (*op).clone()).into_iter().collect());
         }
     }
@@ -222,7 +258,10 @@ fn alternating(streams: &[Stream<'_>], known: &BTreeMap<u64, Event>, result: &mu
         };
         if !fits {
             result.add(
-                format!("{} {} at revision {revision} does not fit what was before", event.kind, event.key),
+                format!(
+                    "{} {} at revision {revision} does not fit what was before",
+                    event.kind, event.key
+                ),
                 Vec::new(),
             );
         }
@@ -261,7 +300,8 @@ mod tests {
             push("create", format!("k{revision}"), json!(revision), json!({"revision": revision}));
         }
         for (from, revisions, bookmarks) in streams {
-            let events: Vec<Value> = revisions.iter().map(|r| json!(["ADDED", r, format!("k{r}"), r])).collect();
+            let events: Vec<Value> =
+                revisions.iter().map(|r| json!(["ADDED", r, format!("k{r}"), r])).collect();
             let last = revisions.last().unwrap_or(from);
             let result = json!({"events": events, "bookmarks": bookmarks, "last": last});
             push("watch", "w".to_owned(), json!({"from": from, "until": Value::Null}), result);

@@ -26,10 +26,12 @@ impl Cluster {
     pub async fn run_command(&self, command: &[&str], limit: Duration) -> Result<Value> {
         let mut arguments = vec!["cluster".to_owned()];
         arguments.extend(command.iter().map(|word| (*word).to_owned()));
-        arguments.push(format!("--kubeconfig={}", self.folder().join("admin/kubeconfig").display()));
+        arguments
+            .push(format!("--kubeconfig={}", self.folder().join("admin/kubeconfig").display()));
         arguments.push(format!("--timeout-s={}", limit.as_secs().max(1)));
         arguments.push("--output=json".to_owned());
-        arguments.extend((0..self.masters).map(|index| format!("--server={}", self.site.api(index))));
+        arguments
+            .extend((0..self.masters).map(|index| format!("--server={}", self.site.api(index))));
         let printed = self.trireme(&arguments, limit + Duration::from_secs(1)).await?;
         serde_json::from_str(&printed).with_context(|| format!("it printed {printed:?}"))
     }
@@ -40,10 +42,12 @@ impl Cluster {
     /// When no backup was made.
     pub async fn save(&self, file: &Path, limit: Duration) -> Result<()> {
         let admin = self.folder().join("admin");
-        let mut arguments = vec!["snapshot".to_owned(), "save".to_owned(), file.display().to_string()];
+        let mut arguments =
+            vec!["snapshot".to_owned(), "save".to_owned(), file.display().to_string()];
         arguments.push(format!("--ca={}", admin.join("ca.crt").display()));
         arguments.push(format!("--identity={}", admin.join("admin").display()));
-        arguments.extend((0..self.masters).map(|index| format!("--master={}", self.site.api(index))));
+        arguments
+            .extend((0..self.masters).map(|index| format!("--master={}", self.site.api(index))));
         self.trireme(&arguments, limit).await.map(drop)
     }
 
@@ -62,17 +66,27 @@ impl Cluster {
     ///
     /// # Errors
     /// When a step fails, or it takes longer than `limit`.
-    pub async fn undo(&self, master: usize, namespace: &str, revision: &str, limit: Duration) -> Result<()> {
-        let kubeconfig = format!("--kubeconfig={}", self.folder().join("admin/kubeconfig").display());
+    pub async fn undo(
+        &self,
+        master: usize,
+        namespace: &str,
+        revision: &str,
+        limit: Duration,
+    ) -> Result<()> {
+        let kubeconfig =
+            format!("--kubeconfig={}", self.folder().join("admin/kubeconfig").display());
         let api = format!("--api={}", self.site.api(master));
-        let arguments = ["undo", "--yes", "--namespace", namespace, "--revision", revision, &kubeconfig, &api];
+        let arguments =
+            ["undo", "--yes", "--namespace", namespace, "--revision", revision, &kubeconfig, &api];
         self.trireme(&arguments.map(str::to_owned), limit).await.map(drop)
     }
 
     /// A command that runs the binary with the masters' planted bug.
     pub(crate) fn client_command(&self) -> std::process::Command {
         let mut command = binary::command();
-        command.envs(self.environment.iter().filter(|(name, _)| name == planted_bugs::VARIABLE).cloned());
+        command.envs(
+            self.environment.iter().filter(|(name, _)| name == planted_bugs::VARIABLE).cloned(),
+        );
         command
     }
 
@@ -81,7 +95,9 @@ impl Cluster {
         let mut command = tokio::process::Command::from(self.client_command());
         command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
         let output = tokio::time::timeout(limit, command.output()).await;
-        let output = output.with_context(|| format!("{} takes longer than {limit:?}", arguments[..2].join(" ")))??;
+        let output = output.with_context(|| {
+            format!("{} takes longer than {limit:?}", arguments[..2].join(" "))
+        })??;
         let said = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "{}: {said}", arguments[..3].join(" "));
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
@@ -107,7 +123,9 @@ impl Cluster {
         let mut command = self.server(index, &Build::current());
         command.args((0..self.masters).map(|other| format!("--join={}", self.site.api(other))));
         command.env("TRIREME_TOKEN", token);
-        let process = Process::start(&mut command, &self.log(&name(index)), |c| self.site.spawn(Some(index), c))?;
+        let process = Process::start(&mut command, &self.log(&name(index)), |c| {
+            self.site.spawn(Some(index), c)
+        })?;
         *self.processes[index].lock() = Some(process);
         Ok(())
     }
@@ -144,10 +162,14 @@ impl Cluster {
             return containers.wipe(index);
         }
         for folder in folders {
-            let path: PathBuf =
-                if *folder == "data" { self.data(index) } else { self.folder().join(name(index)).join(folder) };
+            let path: PathBuf = if *folder == "data" {
+                self.data(index)
+            } else {
+                self.folder().join(name(index)).join(folder)
+            };
             if path.exists() {
-                std::fs::remove_dir_all(&path).with_context(|| format!("deleting {}", path.display()))?;
+                std::fs::remove_dir_all(&path)
+                    .with_context(|| format!("deleting {}", path.display()))?;
             }
         }
         Ok(())

@@ -19,6 +19,7 @@ pub(crate) fn command() -> Command {
 pub fn serves_etcd() -> Result<bool> {
     let output = command().args(["server", "--help"]).output();
     let binary = tests_e2e::cluster::binary();
-    let output = output.with_context(|| format!("running {}; ./x chaos builds it", binary.display()))?;
+    let output =
+        output.with_context(|| format!("running {}; ./x chaos builds it", binary.display()))?;
     Ok(String::from_utf8_lossy(&output.stdout).contains("--etcd-listen"))
 }

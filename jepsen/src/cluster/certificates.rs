@@ -8,7 +8,12 @@ use anyhow::{Context, Result, ensure};
 ///
 /// # Errors
 /// When the binary is missing or refuses.
-pub(super) fn issue(folder: &Path, masters: usize, nodes: usize, addresses: &[String]) -> Result<()> {
+pub(super) fn issue(
+    folder: &Path,
+    masters: usize,
+    nodes: usize,
+    addresses: &[String],
+) -> Result<()> {
     let binary = tests_e2e::cluster::binary();
     let at = |name: &str| folder.join(name).display().to_string();
     let mut command = super::binary::command();
@@ -17,12 +22,19 @@ pub(super) fn issue(folder: &Path, masters: usize, nodes: usize, addresses: &[St
     command.args((1..=masters).map(|i| format!("--master=m{i}={}", at(&format!("m{i}/tls")))));
     command.args((1..=nodes).map(|i| format!("--node=node-{i}={}", at("nodes/tls"))));
     command.args(addresses.iter().map(|address| format!("--san={address}")));
-    let output = command.output().with_context(|| format!("running {}; ./x chaos builds it", binary.display()))?;
-    ensure!(output.status.success(), "issuing certificates: {}", String::from_utf8_lossy(&output.stderr));
+    let output = command
+        .output()
+        .with_context(|| format!("running {}; ./x chaos builds it", binary.display()))?;
+    ensure!(
+        output.status.success(),
+        "issuing certificates: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     // A master needs the CA's key to let others join.
     for master in 1..=masters {
         let copy = folder.join(format!("m{master}/tls/ca.key"));
-        std::fs::copy(folder.join("authority/ca.key"), &copy).with_context(|| format!("writing {}", copy.display()))?;
+        std::fs::copy(folder.join("authority/ca.key"), &copy)
+            .with_context(|| format!("writing {}", copy.display()))?;
     }
     Ok(())
 }

@@ -33,7 +33,8 @@ pub(super) fn set(file: &Path, seconds: f64) -> Result<()> {
     }
     // Replaced atomically: the library may read it at any time.
     let partial = file.with_extension("partial");
-    fs::write(&partial, format!("{seconds:+.2}s\n")).with_context(|| format!("writing {}", partial.display()))?;
+    fs::write(&partial, format!("{seconds:+.2}s\n"))
+        .with_context(|| format!("writing {}", partial.display()))?;
     fs::rename(&partial, file).with_context(|| format!("writing {}", file.display()))
 }
 
@@ -74,7 +75,8 @@ mod tests {
     fn a_clock_file_holds_a_signed_offset() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("m1/clock");
-        for (seconds, expected) in [(0.0, "+0.00s\n"), (3600.0, "+3600.00s\n"), (-2.5, "-2.50s\n")] {
+        for (seconds, expected) in [(0.0, "+0.00s\n"), (3600.0, "+3600.00s\n"), (-2.5, "-2.50s\n")]
+        {
             set(&file, seconds).unwrap();
             assert_eq!(fs::read_to_string(&file).unwrap(), expected);
         }

@@ -91,8 +91,10 @@ impl Compose {
     /// When this machine lacks something.
     pub fn new(masters: usize) -> Result<Self> {
         let engine = Engine::find().map_err(|why| anyhow!("no docker engine: {why}"))?;
-        let compose =
-            *engine.composes().first().context("neither `docker compose` nor `docker-compose` is installed")?;
+        let compose = *engine
+            .composes()
+            .first()
+            .context("neither `docker compose` nor `docker-compose` is installed")?;
         let number = std::process::id();
         let mut images: Vec<(PathBuf, String)> = Vec::new();
         for (build, tag) in [(Build::current(), "present"), (Build::previous(), "previous")] {
@@ -107,7 +109,8 @@ impl Compose {
         let count = MASTERS.min(masters + 1);
         let sockets: Vec<TcpListener> =
             (0..=2 * count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<io::Result<_>>()?;
-        let found: Vec<u16> = sockets.iter().map(|s| Ok(s.local_addr()?.port())).collect::<io::Result<_>>()?;
+        let found: Vec<u16> =
+            sockets.iter().map(|s| Ok(s.local_addr()?.port())).collect::<io::Result<_>>()?;
         Ok(Self {
             project: format!("trireme-chaos-{number}"),
             compose,
@@ -141,7 +144,12 @@ impl Compose {
     fn compose_with_token(&self, arguments: &[&str], token: Option<&str>) -> Result<String> {
         let mut words = self.compose.split(' ');
         let mut command = self.engine.command(words.next().unwrap_or_default());
-        command.args(words).arg("--file").arg(root().join("docker-compose.yml")).arg("--file").arg(self.file());
+        command
+            .args(words)
+            .arg("--file")
+            .arg(root().join("docker-compose.yml"))
+            .arg("--file")
+            .arg(self.file());
         command.args(["--project-name", &self.project]).args(arguments);
         command.env("TRIREME_IMAGE", &self.images[0].1).env("TRIREME_NET", self.net.to_string());
         command.env("TRIREME_PORT", self.front.to_string()).env("COMPOSE_PROFILES", "five");
@@ -160,7 +168,16 @@ impl Compose {
     fn find(&self, service: &str) -> Result<String> {
         let project = format!("label=com.docker.compose.project={}", self.project);
         let label = format!("label=com.docker.compose.service={service}");
-        let id = self.docker(&["ps", "--all", "--quiet", "--no-trunc", "--filter", &project, "--filter", &label])?;
+        let id = self.docker(&[
+            "ps",
+            "--all",
+            "--quiet",
+            "--no-trunc",
+            "--filter",
+            &project,
+            "--filter",
+            &label,
+        ])?;
         ensure!(!id.is_empty() && !id.contains('\n'), "{service} has one container, not {id:?}");
         Ok(id)
     }
@@ -197,7 +214,8 @@ impl Containers for Compose {
         }
         self.write_overrides()?;
         let masters: Vec<String> = (0..self.first).map(name).collect();
-        let services: Vec<&str> = masters.iter().map(String::as_str).chain(OTHERS.iter().copied()).collect();
+        let services: Vec<&str> =
+            masters.iter().map(String::as_str).chain(OTHERS.iter().copied()).collect();
         self.compose(&[&["up", "-d"], &*services].concat())?;
         for (index, master) in masters.iter().enumerate() {
             self.masters[index].lock().id = self.find(master)?;
@@ -210,10 +228,12 @@ impl Containers for Compose {
 
     fn start(&self, index: usize, build: &Build) -> Result<()> {
         let image = self.images.iter().find(|(binary, _)| *binary == build.binary);
-        let (_, image) = image.with_context(|| format!("there is no image of {}", build.binary.display()))?;
+        let (_, image) =
+            image.with_context(|| format!("there is no image of {}", build.binary.display()))?;
         let other = OtherBuild { image: image.clone(), environment: build.variables.clone() };
         let other = (*build != Build::current()).then_some(other);
-        let changes = std::mem::replace(&mut self.overrides.lock().builds[index], other.clone()) != other;
+        let changes =
+            std::mem::replace(&mut self.overrides.lock().builds[index], other.clone()) != other;
         if changes {
             let mut master = self.masters[index].lock();
             self.write_overrides()?;
@@ -232,7 +252,12 @@ impl Containers for Compose {
     }
 
     fn has_ended(&self, index: usize) -> Result<bool> {
-        let state = self.docker(&["inspect", "--format", "{{.State.Running}} {{.RestartCount}}", &self.id(index)])?;
+        let state = self.docker(&[
+            "inspect",
+            "--format",
+            "{{.State.Running}} {{.RestartCount}}",
+            &self.id(index),
+        ])?;
         Ok(state != "true 0")
     }
 
@@ -267,7 +292,8 @@ impl Containers for Compose {
         }
         master.polled = Some(Instant::now());
         let format = "{{.RestartCount}}";
-        let restarts: u64 = self.docker(&["inspect", "--format", format, &master.id]).ok()?.parse().ok()?;
+        let restarts: u64 =
+            self.docker(&["inspect", "--format", format, &master.id]).ok()?.parse().ok()?;
         let before = std::mem::replace(&mut master.restarts, restarts);
         (restarts > before).then(|| format!("docker restarted it, restart {restarts}"))
     }
@@ -276,7 +302,9 @@ impl Containers for Compose {
         let mut command = self.engine.command("docker");
         let output = command.args(["logs", "--tail", "12", &self.id(index)]).output();
         output
-            .map(|output| String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+            .map(|output| {
+                String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+            })
             .unwrap_or_default()
     }
 
@@ -299,7 +327,16 @@ impl Containers for Compose {
             self.docker(&["network", "disconnect", &network, &master.id])?;
         } else {
             let address = format!("10.231.{}.{}", self.net, 11 + index);
-            self.docker(&["network", "connect", "--ip", &address, "--alias", &name(index), &network, &master.id])?;
+            self.docker(&[
+                "network",
+                "connect",
+                "--ip",
+                &address,
+                "--alias",
+                &name(index),
+                &network,
+                &master.id,
+            ])?;
         }
         Ok(())
     }
@@ -312,8 +349,13 @@ fn override_file(ports: &[Ports], overrides: &Overrides) -> String {
     for (index, (ports, build)) in ports.iter().zip(&overrides.builds).enumerate() {
         let Ports { api, etcd } = ports;
         yaml.push_str(&format!("  {}:\n", name(index)));
-        yaml.push_str(&format!("    ports: [\"127.0.0.1:{api}:{API_PORT}\", \"127.0.0.1:{etcd}:{ETCD_PORT}\"]\n"));
-        let common = overrides.environment.iter().map(|(variable, value)| (variable.as_str(), value.as_str()));
+        yaml.push_str(&format!(
+            "    ports: [\"127.0.0.1:{api}:{API_PORT}\", \"127.0.0.1:{etcd}:{ETCD_PORT}\"]\n"
+        ));
+        let common = overrides
+            .environment
+            .iter()
+            .map(|(variable, value)| (variable.as_str(), value.as_str()));
         let own = build.iter().flat_map(|build| build.environment.iter().copied());
         let environment: Vec<(&str, &str)> = common.chain(own).collect();
         if !environment.is_empty() {
@@ -387,7 +429,10 @@ mod tests {
     #[test]
     fn the_override_file_sets_ports_environment_and_build() {
         let environment = vec![("TRIREME_KEEP_LOG_BYTES".to_owned(), "100000".to_owned())];
-        let before = Some(OtherBuild { image: "trireme:before".to_owned(), environment: vec![("TRIREME_LEVEL", "1")] });
+        let before = Some(OtherBuild {
+            image: "trireme:before".to_owned(),
+            environment: vec![("TRIREME_LEVEL", "1")],
+        });
         let ports = [Ports { api: 7001, etcd: 8001 }, Ports { api: 7002, etcd: 8002 }];
         let m1 = "  m1:\n    ports: [\"127.0.0.1:7001:6443\", \"127.0.0.1:8001:2379\"]\n    environment:\n      \
                   TRIREME_KEEP_LOG_BYTES: \"100000\"\n";

@@ -21,9 +21,11 @@ const SERVICE_LABEL: &str = "com.docker.compose.service";
 
 /// Sends a request, and returns the answer's body. In HTTP/1.0 a body has no chunks, and ends with the connection.
 fn send(method: &str, path: &str, body: &str) -> Result<BufReader<UnixStream>> {
-    let mut socket = UnixStream::connect(SOCKET).with_context(|| format!("connecting to Docker at {SOCKET}"))?;
+    let mut socket =
+        UnixStream::connect(SOCKET).with_context(|| format!("connecting to Docker at {SOCKET}"))?;
     socket.set_read_timeout(Some(ANSWER_LIMIT))?;
-    let headers = format!("Host: docker\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+    let headers =
+        format!("Host: docker\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
     socket.write_all(format!("{method} {path} HTTP/1.0\r\n{headers}\r\n\r\n{body}").as_bytes())?;
 
     let mut answer = BufReader::new(socket);
@@ -33,7 +35,11 @@ fn send(method: &str, path: &str, body: &str) -> Result<BufReader<UnixStream>> {
     }
     let status: u16 = head.split(' ').nth(1).context("Docker's answer has no status")?.parse()?;
     // 304 says that the container is in that state already.
-    ensure!(status < 400, "Docker refused {method} {path}: {}", std::io::read_to_string(answer.by_ref())?.trim());
+    ensure!(
+        status < 400,
+        "Docker refused {method} {path}: {}",
+        std::io::read_to_string(answer.by_ref())?.trim()
+    );
     Ok(answer)
 }
 
@@ -60,7 +66,8 @@ pub(super) fn inspect_self() -> Result<Value> {
 pub(super) fn find(service: &str) -> Result<Option<String>> {
     let own = inspect_self()?;
     let project = own["Config"]["Labels"][PROJECT_LABEL].as_str();
-    let project = project.context("this container is in no Compose project: use `docker compose run --rm chaos`")?;
+    let project = project
+        .context("this container is in no Compose project: use `docker compose run --rm chaos`")?;
     let containers = get("/containers/json?all=true")?;
     let found = containers.as_array().into_iter().flatten().find(|container| {
         let labels = &container["Labels"];
@@ -84,7 +91,8 @@ impl Image {
     /// # Errors
     /// When Docker refuses, or the image has no binary.
     pub fn unpack() -> Result<Self> {
-        let id = find("certs")?.context("the service certs has no container: leave out --no-deps")?;
+        let id =
+            find("certs")?.context("the service certs has no container: leave out --no-deps")?;
         extract(&id, "trireme")?;
         // An image from a newer distribution needs its own C library, which also runs this container's older programs.
         if !tests_e2e::docker::succeeds(super::binary::command().arg("--version")) {
@@ -92,12 +100,15 @@ impl Image {
         }
 
         let container = inspect(&id)?;
-        let image = get(&format!("/images/{}/json", container["Image"].as_str().unwrap_or_default()))?;
+        let image =
+            get(&format!("/images/{}/json", container["Image"].as_str().unwrap_or_default()))?;
         let variables = image["Config"]["Env"].as_array().into_iter().flatten();
         let variables = variables.filter_map(|variable| variable.as_str()?.split_once('='));
         Ok(Self {
             name: container["Config"]["Image"].as_str().unwrap_or_default().to_owned(),
-            environment: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            environment: variables
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
         })
     }
 }

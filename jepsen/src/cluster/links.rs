@@ -70,7 +70,8 @@ impl Links {
             return Link::default();
         }
         let mut link = self.links.lock()[from * self.masters + to];
-        link.cut |= self.off.lock().contains(&to) || (is_to_listener && self.closed.lock().contains(&to));
+        link.cut |=
+            self.off.lock().contains(&to) || (is_to_listener && self.closed.lock().contains(&to));
         link
     }
 }

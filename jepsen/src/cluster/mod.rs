@@ -102,16 +102,23 @@ impl Cluster {
     /// When a master does not, with the end of its log.
     pub async fn start(options: Options) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("trireme-chaos-").tempdir()?;
-        let folder = if options.keep { Folder::Kept(folder.keep()) } else { Folder::Temporary(folder) };
-        let Options { masters, nodes, site, environment, disks, etcd, clocks, sync_delay, .. } = options;
+        let folder =
+            if options.keep { Folder::Kept(folder.keep()) } else { Folder::Temporary(folder) };
+        let Options { masters, nodes, site, environment, disks, etcd, clocks, sync_delay, .. } =
+            options;
         let admin = folder.path().join("admin");
         if let Some(containers) = site.containers() {
             containers.up(&environment, etcd, &admin)?;
         } else {
-            let addresses: Vec<String> = (0..masters).map(|index| site.api(index).ip().to_string()).collect();
+            let addresses: Vec<String> =
+                (0..masters).map(|index| site.api(index).ip().to_string()).collect();
             certificates::issue(folder.path(), masters, nodes, &addresses)?;
         }
-        let credentials = Credentials::read(&admin.join("ca.crt"), &admin.join("admin.crt"), &admin.join("admin.key"))?;
+        let credentials = Credentials::read(
+            &admin.join("ca.crt"),
+            &admin.join("admin.crt"),
+            &admin.join("admin.key"),
+        )?;
         let disks = (0..if disks { masters } else { 0 })
             .map(|index| Disk::mount(&folder.path().join(name(index)).join("disk")));
         let cluster = Self {
@@ -208,7 +215,9 @@ impl Cluster {
             return Ok(());
         }
         let mut command = self.command(index, build);
-        *process = Some(Process::start(&mut command, &self.log(&name(index)), |c| self.site.spawn(Some(index), c))?);
+        *process = Some(Process::start(&mut command, &self.log(&name(index)), |c| {
+            self.site.spawn(Some(index), c)
+        })?);
         Ok(())
     }
 
@@ -262,7 +271,9 @@ impl Cluster {
             command.arg(format!("--etcd-listen=https://{}", self.site.etcd(index)));
         }
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
-        if let Some((name, directory)) = self.environment.iter().find(|(name, _)| name == "TRIREME_BACKUP_TO") {
+        if let Some((name, directory)) =
+            self.environment.iter().find(|(name, _)| name == "TRIREME_BACKUP_TO")
+        {
             command.env(name, self.folder().join(directory));
         }
         if let Some(library) = &self.clocks {
@@ -297,7 +308,8 @@ impl Cluster {
         command.args((0..self.masters).map(|index| format!("--api={}", self.site.api(index))));
         command.args((1..=self.nodes).map(|node| format!("--node=node-{node}")));
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
-        let process = Process::start(&mut command, &self.log("nodes"), |c| self.site.spawn(None, c))?;
+        let process =
+            Process::start(&mut command, &self.log("nodes"), |c| self.site.spawn(None, c))?;
         *self.agent.lock() = Some(process);
         Ok(())
     }
@@ -326,7 +338,8 @@ impl Cluster {
         limit: Duration,
         is_now: impl Fn() -> bool + Send + 'static,
     ) -> Result<bool> {
-        let killing = self.processes[index].lock().as_ref().map(|process| process.kill_when(limit, is_now));
+        let killing =
+            self.processes[index].lock().as_ref().map(|process| process.kill_when(limit, is_now));
         let killed = killing.with_context(|| format!("{} does not run", name(index)))??.await??;
         if killed {
             self.kill(index)?;
@@ -340,11 +353,15 @@ impl Cluster {
     /// When it does not exit within `limit`.
     pub async fn stop(&self, index: usize, limit: Duration) -> Result<()> {
         if let Some(containers) = self.site.containers() {
-            return containers.stop(index, limit).with_context(|| format!("stopping {}", name(index)));
+            return containers
+                .stop(index, limit)
+                .with_context(|| format!("stopping {}", name(index)));
         }
         let process = self.processes[index].lock().take();
         match process {
-            Some(process) => process.stop(limit).await.with_context(|| format!("stopping {}", name(index))),
+            Some(process) => {
+                process.stop(limit).await.with_context(|| format!("stopping {}", name(index)))
+            }
             None => Ok(()),
         }
     }
@@ -384,7 +401,11 @@ impl Cluster {
     /// # Errors
     /// When it does not answer.
     pub async fn client_within(&self, index: usize, limit: Duration) -> Result<Client> {
-        let connecting = Client::connect_as(self.site.api(index), self.site.certified_ip(index), &self.credentials);
+        let connecting = Client::connect_as(
+            self.site.api(index),
+            self.site.certified_ip(index),
+            &self.credentials,
+        );
         tokio::time::timeout(limit, connecting).await.context("connecting")?
     }
 
@@ -394,7 +415,10 @@ impl Cluster {
     /// When it does not answer within a second.
     pub async fn status(&self, index: usize) -> Result<Value> {
         let client = self.client(index).await?;
-        tokio::time::timeout(STATUS_LIMIT, client.get("/trireme/standing")).await.context("asking")??.success()
+        tokio::time::timeout(STATUS_LIMIT, client.get("/trireme/standing"))
+            .await
+            .context("asking")??
+            .success()
     }
 
     async fn is_ready(&self, index: usize) -> bool {
@@ -409,7 +433,8 @@ impl Cluster {
         let begun = Instant::now();
         let mut tick = tokio::time::interval(Duration::from_millis(20));
         while begun.elapsed() < limit {
-            let statuses = futures::future::join_all((0..self.masters).map(|index| self.status(index))).await;
+            let statuses =
+                futures::future::join_all((0..self.masters).map(|index| self.status(index))).await;
             // A leader that was paused may not know of a later term yet: the highest term counts.
             let leads = statuses.iter().enumerate().filter_map(|(index, status)| {
                 let status = status.as_ref().ok()?;
@@ -453,7 +478,11 @@ impl Cluster {
                 return Ok(());
             }
             if begun.elapsed() > limit {
-                bail!("{} does not serve after {limit:?}; its log ends:\n{}", name(index), self.log_tail(index));
+                bail!(
+                    "{} does not serve after {limit:?}; its log ends:\n{}",
+                    name(index),
+                    self.log_tail(index)
+                );
             }
         }
     }

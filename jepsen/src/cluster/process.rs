@@ -34,7 +34,9 @@ impl Process {
         let log = OpenOptions::new().create(true).append(true).open(log)?;
         // A process group of its own: Ctrl-C in the terminal ends only the test, which then stops the cluster.
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0);
-        spawn(command).map(Self).with_context(|| format!("starting {}", command.get_program().display()))
+        spawn(command)
+            .map(Self)
+            .with_context(|| format!("starting {}", command.get_program().display()))
     }
 
     fn pid(&self) -> Result<Pid> {

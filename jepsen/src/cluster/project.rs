@@ -55,24 +55,38 @@ impl Project {
     /// When one has a fault already: healing would undo what the user did.
     pub fn find() -> Result<Self> {
         let own = docker::inspect_self()?;
-        let network = own["NetworkSettings"]["Networks"].as_object().and_then(|networks| networks.keys().next());
+        let network = own["NetworkSettings"]["Networks"]
+            .as_object()
+            .and_then(|networks| networks.keys().next());
         let network = network.context("this container is in no network")?.clone();
 
         let mut masters = Vec::new();
         for master in (0..MASTERS).map(name) {
             let Some(id) = docker::find(&master)? else {
-                ensure!(masters.len() >= MASTERS_MIN, "{master} has no container: run `docker compose up -d` first");
+                ensure!(
+                    masters.len() >= MASTERS_MIN,
+                    "{master} has no container: run `docker compose up -d` first"
+                );
                 break;
             };
             let container = docker::inspect(&id)?;
             let status = container["State"]["Status"].as_str().unwrap_or_default();
-            ensure!(status == "running", "all masters must run, but the status of {master} is {status}");
+            ensure!(
+                status == "running",
+                "all masters must run, but the status of {master} is {status}"
+            );
             let endpoint = &container["NetworkSettings"]["Networks"][&network];
             let address = address_of(endpoint).with_context(|| {
                 format!("{master} is not in {network}: run `docker compose up -d --force-recreate {master}` first")
             })?;
-            let endpoint = json!({"IPAMConfig": endpoint["IPAMConfig"], "Aliases": endpoint["Aliases"]});
-            masters.push(Master { id, endpoint, address: Mutex::new(address), injected: Mutex::new(None) });
+            let endpoint =
+                json!({"IPAMConfig": endpoint["IPAMConfig"], "Aliases": endpoint["Aliases"]});
+            masters.push(Master {
+                id,
+                endpoint,
+                address: Mutex::new(address),
+                injected: Mutex::new(None),
+            });
         }
         Ok(Self { network, masters })
     }
@@ -86,7 +100,8 @@ impl Project {
     fn inspect(&self, index: usize) -> Result<Value> {
         let master = &self.masters[index];
         let container = docker::inspect(&master.id)?;
-        if let Some(address) = address_of(&container["NetworkSettings"]["Networks"][&self.network]) {
+        if let Some(address) = address_of(&container["NetworkSettings"]["Networks"][&self.network])
+        {
             *master.address.lock() = address;
         }
         Ok(container)
@@ -111,7 +126,9 @@ impl Project {
     /// When it has a fault although this process has injected none, or its container is gone.
     pub fn check_untouched(&self, index: usize) -> Result<()> {
         let container = self.inspect(index)?;
-        let has_fault = [Fault::Stopped, Fault::Paused, Fault::Unplugged].iter().any(|it| self.shows(&container, *it));
+        let has_fault = [Fault::Stopped, Fault::Paused, Fault::Unplugged]
+            .iter()
+            .any(|it| self.shows(&container, *it));
         ensure!(
             !has_fault || self.masters[index].injected.lock().is_some(),
             "another command has stopped, paused or disconnected {}: it stays so, and the faults end",
@@ -136,7 +153,10 @@ impl Project {
                 Fault::Paused => self.command(index, "unpause")?,
                 Fault::Unplugged => {
                     let body = json!({"Container": id, "EndpointConfig": endpoint});
-                    docker::post(&format!("/networks/{}/connect", self.network), &body.to_string())?;
+                    docker::post(
+                        &format!("/networks/{}/connect", self.network),
+                        &body.to_string(),
+                    )?;
                     self.inspect(index)?;
                 }
             }
@@ -236,10 +256,13 @@ impl Site for Project {
 
 impl Drop for Project {
     fn drop(&mut self) {
-        let outcomes: Vec<_> = (0..self.masters()).map(|index| (name(index), self.heal(index))).collect();
+        let outcomes: Vec<_> =
+            (0..self.masters()).map(|index| (name(index), self.heal(index))).collect();
         for (master, outcome) in outcomes {
             if let Err(error) = outcome {
-                eprintln!("{master} was not healed: {error:#}; run `docker compose up -d --force-recreate {master}`");
+                eprintln!(
+                    "{master} was not healed: {error:#}; run `docker compose up -d --force-recreate {master}`"
+                );
             }
         }
     }

@@ -30,7 +30,9 @@ pub fn effects(record: &RoundRecord) -> BTreeMap<&'static str, Effect> {
         effect.faults += 1;
         let Some((ended, recovered)) = fault.ended.zip(fault.recovered) else { continue };
         effect.recovery = effect.recovery.max(recovered.saturating_sub(ended));
-        for sample in record.samples.iter().filter(|s| s.begun >= fault.begun && s.begun < recovered) {
+        for sample in
+            record.samples.iter().filter(|s| s.begun >= fault.begun && s.begun < recovered)
+        {
             // Only masters that were in the majority all the time: a master that a fault takes down cannot serve.
             let healthy = spans
                 .iter()
@@ -94,11 +96,17 @@ mod tests {
         let record = RoundRecord {
             masters: 3,
             length: second * 9,
-            samples: vec![sample(1, 1, false), sample(1, 3, true), sample(2, 3, false), sample(0, 3, false)],
+            samples: vec![
+                sample(1, 1, false),
+                sample(1, 3, true),
+                sample(2, 3, false),
+                sample(0, 3, false),
+            ],
             faults: vec![fault],
             ..RoundRecord::default()
         };
-        let expected = Effect { faults: 1, requests: 2, failed: 1, slowest: second / 2, recovery: second };
+        let expected =
+            Effect { faults: 1, requests: 2, failed: 1, slowest: second / 2, recovery: second };
         assert_eq!(effects(&record)["kill"], expected);
     }
 }

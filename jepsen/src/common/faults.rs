@@ -37,7 +37,11 @@ impl Impact {
         if self.slows {
             return (0..masters).collect();
         }
-        self.down.iter().copied().chain(self.cut.iter().flat_map(|(from, to)| [*from, *to])).collect()
+        self.down
+            .iter()
+            .copied()
+            .chain(self.cut.iter().flat_map(|(from, to)| [*from, *to]))
+            .collect()
     }
 }
 
@@ -85,6 +89,11 @@ impl FaultLog {
 
     /// The texts of the faults that last.
     pub fn active(&self) -> Vec<String> {
-        self.0.lock().iter().filter(|fault| fault.ended.is_none()).map(|fault| fault.impact.text.clone()).collect()
+        self.0
+            .lock()
+            .iter()
+            .filter(|fault| fault.ended.is_none())
+            .map(|fault| fault.impact.text.clone())
+            .collect()
     }
 }

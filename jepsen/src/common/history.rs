@@ -120,7 +120,17 @@ impl Recorder {
         let Call { process, workload, f, key, input, master } = call;
         let mut ops = self.ops.lock();
         let end = End::Info("there was no answer before the round ended".to_owned());
-        ops.push(Op { process, workload, f, key, input, master, invoked: self.now(), completed: None, end });
+        ops.push(Op {
+            process,
+            workload,
+            f,
+            key,
+            input,
+            master,
+            invoked: self.now(),
+            completed: None,
+            end,
+        });
         Ticket(ops.len() - 1)
     }
 
@@ -137,7 +147,10 @@ impl Recorder {
     pub fn counts(&self) -> (usize, usize, usize) {
         let ops = self.ops.lock();
         let failed = ops.iter().filter(|op| op.failed()).count();
-        let unknown = ops.iter().filter(|op| op.completed.is_some() && matches!(op.end, End::Info(_))).count();
+        let unknown = ops
+            .iter()
+            .filter(|op| op.completed.is_some() && matches!(op.end, End::Info(_)))
+            .count();
         (ops.len(), failed, unknown)
     }
 
@@ -154,7 +167,14 @@ mod tests {
     use super::*;
 
     fn call(process: u64) -> Call {
-        Call { process, workload: "register", f: "read", key: "k".to_owned(), input: Value::Null, master: 0 }
+        Call {
+            process,
+            workload: "register",
+            f: "read",
+            key: "k".to_owned(),
+            input: Value::Null,
+            master: 0,
+        }
     }
 
     #[test]

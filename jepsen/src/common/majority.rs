@@ -20,7 +20,11 @@ pub struct Span {
 pub fn connected_majority(faults: &[InjectedFault], masters: usize) -> BTreeSet<usize> {
     let lasts = |fault: &&InjectedFault| {
         let Impact { needs_repair, slows, may_exit, .. } = &fault.impact;
-        let over = if *needs_repair || *slows || !may_exit.is_empty() { fault.recovered } else { fault.ended };
+        let over = if *needs_repair || *slows || !may_exit.is_empty() {
+            fault.recovered
+        } else {
+            fault.ended
+        };
         over.is_none()
     };
     let active: Vec<&Impact> = faults.iter().filter(lasts).map(|fault| &fault.impact).collect();
@@ -38,9 +42,16 @@ pub fn spans(faults: &[InjectedFault], masters: usize, length: Duration) -> Vec<
     let mut spans: Vec<Span> = Vec::new();
     for pair in moments.windows(2) {
         let (begin, end) = (pair[0], pair[1]);
-        let active: Vec<&Impact> =
-            faults.iter().filter(|f| f.begun <= begin && over(f) >= end).map(|f| &f.impact).collect();
-        let core = if needs_stale_masters(&active, masters) { BTreeSet::new() } else { core(&active, masters) };
+        let active: Vec<&Impact> = faults
+            .iter()
+            .filter(|f| f.begun <= begin && over(f) >= end)
+            .map(|f| &f.impact)
+            .collect();
+        let core = if needs_stale_masters(&active, masters) {
+            BTreeSet::new()
+        } else {
+            core(&active, masters)
+        };
         match spans.last_mut().filter(|last| last.core == core) {
             Some(last) => last.end = end,
             None => spans.push(Span { begin, end, core }),
@@ -53,7 +64,9 @@ pub fn spans(faults: &[InjectedFault], masters: usize, length: Duration) -> Vec<
 /// another, and must catch up before anything is committed, perhaps by a snapshot.
 fn needs_stale_masters(active: &[&Impact], masters: usize) -> bool {
     let down: BTreeSet<usize> = active.iter().flat_map(|impact| &impact.down).copied().collect();
-    majorities(&BTreeSet::new(), active, masters).iter().any(|members| members.difference(&down).count() <= masters / 2)
+    majorities(&BTreeSet::new(), active, masters)
+        .iter()
+        .any(|members| members.difference(&down).count() <= masters / 2)
 }
 
 /// The masters that are in every majority whose members work and reach each other in both directions; none without a majority.
@@ -62,10 +75,16 @@ fn core(active: &[&Impact], masters: usize) -> BTreeSet<usize> {
         return BTreeSet::new();
     }
     // A master that is down may run at times, or long before it is known to serve: a majority may form with or without it.
-    let unsure: Vec<usize> =
-        (0..masters).filter(|index| active.iter().any(|impact| impact.down.contains(index))).collect();
+    let unsure: Vec<usize> = (0..masters)
+        .filter(|index| active.iter().any(|impact| impact.down.contains(index)))
+        .collect();
     let down = |set: u32| -> BTreeSet<usize> {
-        unsure.iter().enumerate().filter(|(at, _)| set & (1 << at) != 0).map(|(_, index)| *index).collect()
+        unsure
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| set & (1 << at) != 0)
+            .map(|(_, index)| *index)
+            .collect()
     };
     let sure = (0u32..1 << unsure.len()).map(|set| common(majorities(&down(set), active, masters)));
     common(sure).into_iter().filter(|index| !unsure.contains(index)).collect()
@@ -77,15 +96,20 @@ fn common(sets: impl IntoIterator<Item = BTreeSet<usize>>) -> BTreeSet<usize> {
 
 /// The majorities that cannot grow, when it is known which masters are down.
 fn majorities(down: &BTreeSet<usize>, active: &[&Impact], masters: usize) -> Vec<BTreeSet<usize>> {
-    let linked =
-        |a: usize, b: usize| active.iter().all(|impact| !impact.cut.contains(&(a, b)) && !impact.cut.contains(&(b, a)));
+    let linked = |a: usize, b: usize| {
+        active.iter().all(|impact| !impact.cut.contains(&(a, b)) && !impact.cut.contains(&(b, a)))
+    };
     let fits = |members: &BTreeSet<usize>, index: usize| {
         !down.contains(&index) && members.iter().all(|member| linked(*member, index))
     };
     (0u32..1 << masters)
-        .map(|set| (0..masters).filter(|index| set & (1 << index) != 0).collect::<BTreeSet<usize>>())
+        .map(|set| {
+            (0..masters).filter(|index| set & (1 << index) != 0).collect::<BTreeSet<usize>>()
+        })
         .filter(|members| members.len() > masters / 2)
-        .filter(|members| (0..masters).all(|index| fits(members, index) == members.contains(&index)))
+        .filter(|members| {
+            (0..masters).all(|index| fits(members, index) == members.contains(&index))
+        })
         .collect()
 }
 
@@ -96,9 +120,16 @@ mod tests {
     #[test]
     fn the_core_is_common_to_all_majorities() {
         let check = |masters: usize, out: &[usize], cut: &[(usize, usize)], expected: &[usize]| {
-            let impact =
-                Impact { down: out.iter().copied().collect(), cut: cut.iter().copied().collect(), ..Impact::default() };
-            assert_eq!(core(&[&impact], masters), expected.iter().copied().collect(), "{masters} {out:?} {cut:?}");
+            let impact = Impact {
+                down: out.iter().copied().collect(),
+                cut: cut.iter().copied().collect(),
+                ..Impact::default()
+            };
+            assert_eq!(
+                core(&[&impact], masters),
+                expected.iter().copied().collect(),
+                "{masters} {out:?} {cut:?}"
+            );
         };
         check(3, &[], &[], &[0, 1, 2]);
         check(3, &[1], &[], &[0, 2]);

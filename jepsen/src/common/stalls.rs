@@ -84,9 +84,13 @@ mod tests {
     #[test]
     fn stalls_count_where_they_overlap_a_time() {
         let ms = Duration::from_millis;
-        let stalls: StallTimes =
-            [(10, 20), (30, 60), (100, 200)].map(|(from, until)| (ms(from), ms(until))).into_iter().collect();
-        let check = |from: u64, until: u64, expected: u64| assert_eq!(stalls.within(ms(from), ms(until)), ms(expected));
+        let stalls: StallTimes = [(10, 20), (30, 60), (100, 200)]
+            .map(|(from, until)| (ms(from), ms(until)))
+            .into_iter()
+            .collect();
+        let check = |from: u64, until: u64, expected: u64| {
+            assert_eq!(stalls.within(ms(from), ms(until)), ms(expected))
+        };
         check(0, 10, 0);
         check(0, 15, 5);
         check(15, 40, 15);

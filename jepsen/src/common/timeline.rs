@@ -45,7 +45,9 @@ pub fn elections(statuses: &[ClusterStatus]) -> Vec<(Duration, usize, u64)> {
     let mut elections: Vec<(Duration, usize, u64)> = Vec::new();
     for status in statuses {
         if let Some(leader) = status.leader
-            && elections.last().is_none_or(|(_, last, term)| (*last, *term) != (leader, status.term))
+            && elections
+                .last()
+                .is_none_or(|(_, last, term)| (*last, *term) != (leader, status.term))
         {
             elections.push((status.at, leader, status.term));
         }

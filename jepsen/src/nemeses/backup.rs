@@ -38,13 +38,24 @@ impl Fault for Backup {
             // A revision that a master has applied was committed before the backup began.
             let committed = round.timeline.last().map_or(0, |status| status.revision);
             let (key, input) = (String::new(), json!(committed));
-            let ticket = round.recorder.invoke(Call { process, workload: "backup", f: "save", key, input, master: 0 });
+            let ticket = round.recorder.invoke(Call {
+                process,
+                workload: "backup",
+                f: "save",
+                key,
+                input,
+                master: 0,
+            });
             let file = round.cluster.folder().join(format!("backup-{process}"));
             let end = match round.cluster.save(&file, LIMIT).await {
                 Err(why) => End::Fail(format!("{why:#}")),
                 Ok(()) => match round.cluster.inspect(&file, LIMIT).await {
-                    Ok(found) => End::Ok(json!({"revision": found["revision"], "keys": found["keys"]})),
-                    Err(why) => End::Refused { reason: "Damaged".to_owned(), why: format!("{why:#}") },
+                    Ok(found) => {
+                        End::Ok(json!({"revision": found["revision"], "keys": found["keys"]}))
+                    }
+                    Err(why) => {
+                        End::Refused { reason: "Damaged".to_owned(), why: format!("{why:#}") }
+                    }
                 },
             };
             round.recorder.complete(ticket, end);

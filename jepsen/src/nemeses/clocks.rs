@@ -23,7 +23,11 @@ pub static JUMP: Nemesis = Nemesis {
     draw: |random, masters| {
         let furthest = [2, 60, 3600][random.random_range(0..3)];
         let seconds = random.random_range(-furthest..=furthest);
-        Box::new(Jump { target: Target::draw(random, masters, true), seconds, masters: BTreeSet::new() })
+        Box::new(Jump {
+            target: Target::draw(random, masters, true),
+            seconds,
+            masters: BTreeSet::new(),
+        })
     },
 };
 
@@ -60,12 +64,17 @@ impl Fault for Jump {
     }
 
     fn begin<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Result<()>> {
-        async { self.masters.iter().try_for_each(|index| round.cluster.set_clock(*index, f64::from(self.seconds))) }
-            .boxed()
+        async {
+            self.masters
+                .iter()
+                .try_for_each(|index| round.cluster.set_clock(*index, f64::from(self.seconds)))
+        }
+        .boxed()
     }
 
     fn end<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Result<()>> {
-        async { self.masters.iter().try_for_each(|index| round.cluster.set_clock(*index, 0.0)) }.boxed()
+        async { self.masters.iter().try_for_each(|index| round.cluster.set_clock(*index, 0.0)) }
+            .boxed()
     }
 }
 
@@ -87,7 +96,8 @@ impl Fault for Drift {
     fn prepare<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Impact> {
         async {
             self.masters = self.target.resolve(round).await;
-            let text = format!("clock of {} drifts by {:+.1} %", names(&self.masters), self.percent);
+            let text =
+                format!("clock of {} drifts by {:+.1} %", names(&self.masters), self.percent);
             Impact { text, clock_step_s: Some(0), ..Impact::default() }
         }
         .boxed()

@@ -31,7 +31,8 @@ struct ClosedPorts {
 }
 
 fn set_closed(round: &Round, masters: BTreeSet<usize>) -> Result<()> {
-    *round.cluster.site().links().context("a site without control over links")?.closed.lock() = masters;
+    *round.cluster.site().links().context("a site without control over links")?.closed.lock() =
+        masters;
     Ok(())
 }
 
@@ -40,8 +41,14 @@ impl Fault for ClosedPorts {
         async {
             self.masters = self.target.resolve(round).await;
             let others = (0..round.cluster.masters()).filter(|index| !self.masters.contains(index));
-            let cut = others.flat_map(|from| self.masters.iter().map(move |to| (from, *to))).collect();
-            Impact { text: format!("ports of {} closed", names(&self.masters)), cut, delays: true, ..Impact::default() }
+            let cut =
+                others.flat_map(|from| self.masters.iter().map(move |to| (from, *to))).collect();
+            Impact {
+                text: format!("ports of {} closed", names(&self.masters)),
+                cut,
+                delays: true,
+                ..Impact::default()
+            }
         }
         .boxed()
     }

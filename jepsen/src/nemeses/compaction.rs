@@ -25,7 +25,10 @@ pub static NEMESIS: Nemesis = Nemesis {
     requires: Requirement::Etcd,
     lasts_ms: (0, 500),
     draw: |random, masters| {
-        Box::new(Compact { master: random.random_range(0..masters), behind: random.random_range(0..BEHIND_MAX) })
+        Box::new(Compact {
+            master: random.random_range(0..masters),
+            behind: random.random_range(0..BEHIND_MAX),
+        })
     },
 };
 

@@ -24,7 +24,9 @@ pub static NEMESIS: Nemesis = Nemesis {
     layer: Layer::Process,
     requires: Requirement::Nothing,
     lasts_ms: (500, 4000),
-    draw: |random, masters| Box::new(Demote { target: Target::draw_one(random, masters), master: 0 }),
+    draw: |random, masters| {
+        Box::new(Demote { target: Target::draw_one(random, masters), master: 0 })
+    },
 };
 
 struct Demote {
@@ -37,7 +39,11 @@ impl Fault for Demote {
         async {
             self.master = self.target.resolve(round).await.first().copied().unwrap_or(0);
             // Of three voters two are left: any network fault may then cost the quorum.
-            Impact { text: format!("demote {}", cluster::name(self.master)), slows: true, ..Impact::default() }
+            Impact {
+                text: format!("demote {}", cluster::name(self.master)),
+                slows: true,
+                ..Impact::default()
+            }
         }
         .boxed()
     }
@@ -67,6 +73,9 @@ async fn run_command(round: &Round, command: &'static str, member: usize) {
         master: member,
     };
     let ticket = round.recorder.invoke(call);
-    let done = round.cluster.run_command(&[command, &cluster::name(member)], round.limit(COMMAND_LIMIT)).await;
+    let done = round
+        .cluster
+        .run_command(&[command, &cluster::name(member)], round.limit(COMMAND_LIMIT))
+        .await;
     round.recorder.complete(ticket, done.map_or_else(|why| End::Info(format!("{why:#}")), End::Ok));
 }

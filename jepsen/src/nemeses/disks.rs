@@ -88,7 +88,9 @@ pub static NEARLY_FULL: Nemesis = Nemesis {
     layer: Layer::Process,
     requires: Requirement::Disk,
     lasts_ms: (16_000, 22_000),
-    draw: |random, masters| disk(Target::draw(random, masters, false), DiskFault::NearlyFull, random),
+    draw: |random, masters| {
+        disk(Target::draw(random, masters, false), DiskFault::NearlyFull, random)
+    },
 };
 
 /// A bit flips.

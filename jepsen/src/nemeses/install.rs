@@ -29,7 +29,8 @@ pub static NEMESIS: Nemesis = Nemesis {
     lasts_ms: (100, 1000),
     draw: |random, masters| {
         let target = Target::draw_one(random, masters);
-        let moment = [Moment::Arriving, Moment::Checked, Moment::InForce, Moment::InForce][random.random_range(0..4)];
+        let moment = [Moment::Arriving, Moment::Checked, Moment::InForce, Moment::InForce]
+            [random.random_range(0..4)];
         let random = StdRng::seed_from_u64(random.random());
         Box::new(KillInstall { target, moment, random, masters: BTreeSet::new() })
     },
@@ -55,11 +56,15 @@ enum Moment {
 
 impl Moment {
     fn is_now(self, data: &Path, current: Option<&[u8]>) -> bool {
-        let incoming = || fs::read_dir(data.join("incoming")).into_iter().flatten().filter_map(Result::ok);
+        let incoming =
+            || fs::read_dir(data.join("incoming")).into_iter().flatten().filter_map(Result::ok);
         match self {
-            Self::Arriving => fs::read_dir(data.join("incoming/partial")).is_ok_and(|mut files| files.next().is_some()),
+            Self::Arriving => fs::read_dir(data.join("incoming/partial"))
+                .is_ok_and(|mut files| files.next().is_some()),
             Self::Checked => incoming().any(|entry| entry.file_name() != "partial"),
-            Self::InForce => fs::read(data.join("state/current")).is_ok_and(|now| Some(&now[..]) != current),
+            Self::InForce => {
+                fs::read(data.join("state/current")).is_ok_and(|now| Some(&now[..]) != current)
+            }
         }
     }
 }
@@ -79,13 +84,18 @@ impl KillInstall {
         let (writes, bytes) = FILLER;
         for index in others {
             let Ok(client) = round.cluster.client(index).await else { continue };
-            let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "filler"}});
+            let object =
+                json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "filler"}});
             let made = client.post("/api/v1/namespaces/default/configmaps", &object);
             // It may exist from an earlier fault.
             let _ = tokio::time::timeout(COMMAND_LIMIT, made).await;
             for _ in 0..writes {
                 // Random text cannot be compressed.
-                let text: String = (&mut self.random).sample_iter(Alphanumeric).take(bytes).map(char::from).collect();
+                let text: String = (&mut self.random)
+                    .sample_iter(Alphanumeric)
+                    .take(bytes)
+                    .map(char::from)
+                    .collect();
                 let patch = json!({"data": {"filler": text}});
                 let written = client.merge("/api/v1/namespaces/default/configmaps/filler", &patch);
                 if !matches!(tokio::time::timeout(COMMAND_LIMIT, written).await, Ok(Ok(_))) {
@@ -101,7 +111,10 @@ impl KillInstall {
         let (data, moment) = (round.cluster.data(index), self.moment);
         let current = fs::read(data.join("state/current")).ok();
         round.cluster.launch(index)?;
-        round.cluster.kill_when(index, SNAPSHOT_LIMIT, move || moment.is_now(&data, current.as_deref())).await
+        round
+            .cluster
+            .kill_when(index, SNAPSHOT_LIMIT, move || moment.is_now(&data, current.as_deref()))
+            .await
     }
 }
 
@@ -129,7 +142,10 @@ impl Fault for KillInstall {
                 }
                 if round.cluster.wait_voter(index, COMMAND_LIMIT).await {
                     // There may be no leader at this time.
-                    let _ = round.cluster.run_command(&["transfer", &cluster::name(index)], COMMAND_LIMIT).await;
+                    let _ = round
+                        .cluster
+                        .run_command(&["transfer", &cluster::name(index)], COMMAND_LIMIT)
+                        .await;
                 }
             }
             Ok(())

@@ -63,7 +63,10 @@ pub(super) async fn join(round: &Round) -> Result<Value> {
 
 async fn remove(round: &Round) -> Result<Value> {
     let further = round.cluster.further_master();
-    let removed = round.cluster.run_command(&["remove", &cluster::name(further)], round.limit(COMMAND_LIMIT)).await?;
+    let removed = round
+        .cluster
+        .run_command(&["remove", &cluster::name(further)], round.limit(COMMAND_LIMIT))
+        .await?;
     if round.cluster.wait_exited(further, round.limit(EXIT_LIMIT)).await {
         return Ok(removed);
     }

@@ -19,7 +19,9 @@ pub static NEMESIS: Nemesis = Nemesis {
     layer: Layer::Process,
     requires: Requirement::Nothing,
     lasts_ms: (100, 3000),
-    draw: |random, masters| Box::new(Kill { target: Target::draw(random, masters, true), masters: BTreeSet::new() }),
+    draw: |random, masters| {
+        Box::new(Kill { target: Target::draw(random, masters, true), masters: BTreeSet::new() })
+    },
 };
 
 struct Kill {

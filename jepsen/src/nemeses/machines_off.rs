@@ -52,7 +52,10 @@ impl MachinesOff {
         round.faults.end(number, round.recorder.now());
 
         round.expect_service().await;
-        let ready = self.killed.iter().map(|index| round.cluster.wait_ready(*index, round.limit(SERVING_LIMIT)));
+        let ready = self
+            .killed
+            .iter()
+            .map(|index| round.cluster.wait_ready(*index, round.limit(SERVING_LIMIT)));
         if try_join_all(ready).await.is_ok() {
             round.faults.recover(number, round.recorder.now());
         }

@@ -65,7 +65,8 @@ pub static ALL: &[&Nemesis] = &[
 ];
 
 /// The nemeses that `--sample` leaves out: each would fill half of its round, or is there for a check of durations.
-pub const BEYOND_SAMPLE: [&str; 5] = ["disk-loss", "nearly-full", "pause-followers", "replace", "unmounted"];
+pub const BEYOND_SAMPLE: [&str; 5] =
+    ["disk-loss", "nearly-full", "pause-followers", "replace", "unmounted"];
 
 /// Finds a nemesis by its name.
 pub fn find(name: &str) -> Option<&'static Nemesis> {

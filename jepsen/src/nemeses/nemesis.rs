@@ -58,11 +58,16 @@ impl Requirement {
             Self::Files => None,
             Self::Room => (!site.has_room()).then_some("it needs room for one more master"),
             Self::Etcd => None,
-            Self::Network => {
-                site.links().is_none().then_some("it needs network namespaces: root, /dev/net/tun, iproute2")
+            Self::Network => site
+                .links()
+                .is_none()
+                .then_some("it needs network namespaces: root, /dev/net/tun, iproute2"),
+            Self::Clock if clock::is_static(&binary()) => {
+                Some("a static binary does not load libfaketime")
             }
-            Self::Clock if clock::is_static(&binary()) => Some("a static binary does not load libfaketime"),
-            Self::Clock => clock::library().is_none().then_some("it needs libfaketime: Debian's package faketime"),
+            Self::Clock => clock::library()
+                .is_none()
+                .then_some("it needs libfaketime: Debian's package faketime"),
             Self::Disk => (!disks).then_some("it needs FUSE: root and /dev/fuse"),
         }
     }
@@ -118,7 +123,11 @@ mod tests {
     fn loopback_meets_some_requirements() {
         let site = crate::cluster::Loopback { base_port: 1 };
         let check = |requirement: Requirement, disks: bool, missing: bool, of_other_site: bool| {
-            assert_eq!(requirement.missing(&site, disks).is_some(), missing, "{requirement:?}, disks: {disks}");
+            assert_eq!(
+                requirement.missing(&site, disks).is_some(),
+                missing,
+                "{requirement:?}, disks: {disks}"
+            );
             assert_eq!(requirement.is_of_other_site(&site), of_other_site, "{requirement:?}");
         };
         check(Requirement::Nothing, false, false, false);

@@ -35,7 +35,11 @@ pub static REORDERING: Nemesis = Nemesis {
     lasts_ms: (1000, 6000),
     draw: |random, _| {
         let delay = Duration::from_millis(random.random_range(5..=20));
-        let link = Link { delay_max: delay, duplicated_permille: random.random_range(0..100), ..Link::default() };
+        let link = Link {
+            delay_max: delay,
+            duplicated_permille: random.random_range(0..100),
+            ..Link::default()
+        };
         Box::new(PacketFault { text: format!("reordered within {delay:?}"), link, slows: false })
     },
 };
@@ -70,7 +74,12 @@ impl Fault for PacketFault {
 
     fn begin<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Result<()>> {
         async {
-            round.cluster.site().links().context("a site without control over links")?.set_all(self.link);
+            round
+                .cluster
+                .site()
+                .links()
+                .context("a site without control over links")?
+                .set_all(self.link);
             Ok(())
         }
         .boxed()

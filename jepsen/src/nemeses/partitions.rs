@@ -17,13 +17,20 @@ use crate::common::faults::Impact;
 use crate::round::Round;
 
 /// A majority and a minority.
-pub static HALVES: Nemesis = row("halves", "a majority and a minority that do not reach each other", Shape::Halves);
+pub static HALVES: Nemesis =
+    row("halves", "a majority and a minority that do not reach each other", Shape::Halves);
 /// Two sides that both reach one master.
-pub static BRIDGE: Nemesis =
-    row("bridge", "two sides that do not reach each other, and one master that reaches both", Shape::Bridge);
+pub static BRIDGE: Nemesis = row(
+    "bridge",
+    "two sides that do not reach each other, and one master that reaches both",
+    Shape::Bridge,
+);
 /// Links that work in one direction.
-pub static ONE_WAY: Nemesis =
-    row("one-way", "packets from some masters do not reach the others, the answers would", Shape::OneWay);
+pub static ONE_WAY: Nemesis = row(
+    "one-way",
+    "packets from some masters do not reach the others, the answers would",
+    Shape::OneWay,
+);
 /// The leader without the others.
 pub static LEADER_ALONE: Nemesis =
     row("leader-alone", "nobody reaches the leader, nor does it reach anybody", Shape::LeaderAlone);
@@ -83,11 +90,14 @@ impl Partition {
     fn links(&self, leader: usize) -> BTreeSet<(usize, usize)> {
         let minority = self.order.len().div_ceil(2) - 1;
         match self.shape {
-            Shape::Halves | Shape::Flapping => between(&self.order[..minority], &self.order[minority..], false),
+            Shape::Halves | Shape::Flapping => {
+                between(&self.order[..minority], &self.order[minority..], false)
+            }
             Shape::Bridge => between(&self.order[..minority], &self.order[minority + 1..], false),
             Shape::OneWay => between(&self.order[..minority], &self.order[minority..], true),
             Shape::LeaderAlone => {
-                let others: Vec<usize> = self.order.iter().copied().filter(|index| *index != leader).collect();
+                let others: Vec<usize> =
+                    self.order.iter().copied().filter(|index| *index != leader).collect();
                 between(&[leader], &others, false)
             }
         }
@@ -95,13 +105,19 @@ impl Partition {
 
     fn text(&self, leader: usize) -> String {
         let minority = self.order.len().div_ceil(2) - 1;
-        let side = |members: &[usize]| members.iter().map(|index| cluster::name(*index)).collect::<Vec<_>>().join(" ");
+        let side = |members: &[usize]| {
+            members.iter().map(|index| cluster::name(*index)).collect::<Vec<_>>().join(" ")
+        };
         let (left, right) = (side(&self.order[..minority]), side(&self.order[minority..]));
         match self.shape {
             Shape::Halves => format!("{left} | {right}"),
             Shape::Flapping => format!("{left} | {right}, flapping"),
             Shape::Bridge => {
-                format!("{left} | {} | {}", cluster::name(self.order[minority]), side(&self.order[minority + 1..]))
+                format!(
+                    "{left} | {} | {}",
+                    cluster::name(self.order[minority]),
+                    side(&self.order[minority + 1..])
+                )
             }
             Shape::OneWay => format!("{left} unheard by {right}"),
             Shape::LeaderAlone => format!("{} alone", cluster::name(leader)),
@@ -112,7 +128,8 @@ impl Partition {
 impl Fault for Partition {
     fn prepare<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Impact> {
         async {
-            let leader = round.cluster.leader(Duration::from_millis(500)).await.unwrap_or(self.order[0]);
+            let leader =
+                round.cluster.leader(Duration::from_millis(500)).await.unwrap_or(self.order[0]);
             self.cut = self.links(leader);
             let delays = matches!(self.shape, Shape::Flapping);
             Impact { text: self.text(leader), cut: self.cut.clone(), delays, ..Impact::default() }
@@ -122,7 +139,8 @@ impl Fault for Partition {
 
     fn begin<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Result<()>> {
         async {
-            let links = round.cluster.site().links().context("a site without control over links")?;
+            let links =
+                round.cluster.site().links().context("a site without control over links")?;
             links.cut(&self.cut);
             if matches!(self.shape, Shape::Flapping) {
                 let (links, cut, interval) = (links.clone(), self.cut.clone(), self.interval);
@@ -130,7 +148,11 @@ impl Fault for Partition {
                     let mut tick = tokio::time::interval(interval);
                     for number in 0u64.. {
                         tick.tick().await;
-                        links.cut(if number.is_multiple_of(2) { &cut } else { const { &BTreeSet::new() } });
+                        links.cut(if number.is_multiple_of(2) {
+                            &cut
+                        } else {
+                            const { &BTreeSet::new() }
+                        });
                     }
                 }));
             }
@@ -145,7 +167,12 @@ impl Fault for Partition {
                 flapping.abort();
                 let _ = flapping.await;
             }
-            round.cluster.site().links().context("a site without control over links")?.cut(&BTreeSet::new());
+            round
+                .cluster
+                .site()
+                .links()
+                .context("a site without control over links")?
+                .cut(&BTreeSet::new());
             Ok(())
         }
         .boxed()

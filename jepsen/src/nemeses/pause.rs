@@ -18,7 +18,9 @@ pub static NEMESIS: Nemesis = Nemesis {
     layer: Layer::Process,
     requires: Requirement::Nothing,
     lasts_ms: (100, 4000),
-    draw: |random, masters| Box::new(Pause { target: Target::draw(random, masters, true), masters: BTreeSet::new() }),
+    draw: |random, masters| {
+        Box::new(Pause { target: Target::draw(random, masters, true), masters: BTreeSet::new() })
+    },
 };
 
 /// The leader's commits and confirmations are late, and it mostly stays the leader.
@@ -46,10 +48,12 @@ impl Fault for Pause {
     }
 
     fn begin<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Result<()>> {
-        async { self.masters.iter().try_for_each(|index| round.cluster.pause(*index, true)) }.boxed()
+        async { self.masters.iter().try_for_each(|index| round.cluster.pause(*index, true)) }
+            .boxed()
     }
 
     fn end<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Result<()>> {
-        async { self.masters.iter().try_for_each(|index| round.cluster.pause(*index, false)) }.boxed()
+        async { self.masters.iter().try_for_each(|index| round.cluster.pause(*index, false)) }
+            .boxed()
     }
 }

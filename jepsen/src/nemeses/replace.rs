@@ -29,7 +29,11 @@ pub static NEMESIS: Nemesis = Nemesis {
     draw: |random, masters| {
         let mut order: Vec<usize> = (0..masters).collect();
         order.shuffle(random);
-        Box::new(Replace { absent: order[0], replaced: order[1], failing: order[2..2 + masters / 2].to_vec() })
+        Box::new(Replace {
+            absent: order[0],
+            replaced: order[1],
+            failing: order[2..2 + masters / 2].to_vec(),
+        })
     },
 };
 
@@ -47,12 +51,19 @@ impl Replace {
         cluster.kill(self.absent)?;
         join::join(round).await?;
         cluster.run_command(&["demote", &cluster::name(self.replaced)], COMMAND_LIMIT).await?;
-        let voters = (0..=cluster.masters()).filter(|index| ![self.absent, self.replaced].contains(index));
+        let voters =
+            (0..=cluster.masters()).filter(|index| ![self.absent, self.replaced].contains(index));
         for index in voters {
-            ensure!(cluster.wait_voter(index, COMMAND_LIMIT).await, "{} does not vote", cluster::name(index));
+            ensure!(
+                cluster.wait_voter(index, COMMAND_LIMIT).await,
+                "{} does not vote",
+                cluster::name(index)
+            );
             // After a linearizable read it has the end of the change.
             let client = cluster.client(index).await?;
-            tokio::time::timeout(COMMAND_LIMIT, client.get("/api/v1/namespaces/default")).await??.success()?;
+            tokio::time::timeout(COMMAND_LIMIT, client.get("/api/v1/namespaces/default"))
+                .await??
+                .success()?;
         }
         Ok(())
     }
@@ -60,20 +71,30 @@ impl Replace {
 
 impl Fault for Replace {
     fn prepare<'a>(&'a mut self, _round: &'a Round) -> BoxFuture<'a, Impact> {
-        let text = format!("replace {} without {}", cluster::name(self.replaced), cluster::name(self.absent));
+        let text = format!(
+            "replace {} without {}",
+            cluster::name(self.replaced),
+            cluster::name(self.absent)
+        );
         async { Impact { text, slows: true, ..Impact::default() } }.boxed()
     }
 
     fn begin<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Result<()>> {
         async {
             // A network fault may prevent the replacement. Then no majority is promised.
-            if matches!(tokio::time::timeout(REPLACEMENT_LIMIT, self.replace(round)).await, Ok(Ok(()))) {
+            if matches!(
+                tokio::time::timeout(REPLACEMENT_LIMIT, self.replace(round)).await,
+                Ok(Ok(()))
+            ) {
                 // Paused masters are silent, as machines without power are. Killed ones would refuse connections.
                 let silent = || self.failing.iter().chain([&self.replaced]);
                 silent().try_for_each(|index| round.cluster.pause(*index, true))?;
                 round.cluster.launch(self.absent)?;
                 round
-                    .expect("a connected majority serves", round.cluster.wait_ready(self.absent, MAJORITY_LIMIT))
+                    .expect(
+                        "a connected majority serves",
+                        round.cluster.wait_ready(self.absent, MAJORITY_LIMIT),
+                    )
                     .await;
                 silent().try_for_each(|index| round.cluster.kill(*index))?;
             }
@@ -91,7 +112,12 @@ impl Fault for Replace {
             }
             join::dismiss(round).await?;
             for _ in 0..ATTEMPTS {
-                if round.cluster.run_command(&["promote", &cluster::name(self.replaced)], COMMAND_LIMIT).await.is_ok() {
+                if round
+                    .cluster
+                    .run_command(&["promote", &cluster::name(self.replaced)], COMMAND_LIMIT)
+                    .await
+                    .is_ok()
+                {
                     break;
                 }
             }

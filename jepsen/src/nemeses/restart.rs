@@ -19,7 +19,9 @@ pub static NEMESIS: Nemesis = Nemesis {
     layer: Layer::Process,
     requires: Requirement::Nothing,
     lasts_ms: (0, 500),
-    draw: |random, masters| Box::new(Restart { target: Target::draw_one(random, masters), masters: BTreeSet::new() }),
+    draw: |random, masters| {
+        Box::new(Restart { target: Target::draw_one(random, masters), masters: BTreeSet::new() })
+    },
 };
 
 struct Restart {

@@ -47,7 +47,11 @@ impl Target {
     /// Draws one master.
     pub fn draw_one(random: &mut StdRng, masters: usize) -> Self {
         let one = random.random_range(0..masters);
-        if random.random_bool(0.5) { Self::Leader { otherwise: one } } else { Self::Masters([one].into()) }
+        if random.random_bool(0.5) {
+            Self::Leader { otherwise: one }
+        } else {
+            Self::Masters([one].into())
+        }
     }
 
     /// The indexes of the masters, now.
@@ -68,7 +72,11 @@ impl Target {
     /// The same for a fault that deletes a master's data: none, unless all masters vote. No majority of three survives the loss
     /// of two masters' data.
     pub async fn resolve_if_all_vote(&self, round: &Round) -> BTreeSet<usize> {
-        if round.cluster.wait_all_voters(ALL_VOTE_LIMIT).await { self.resolve(round).await } else { BTreeSet::new() }
+        if round.cluster.wait_all_voters(ALL_VOTE_LIMIT).await {
+            self.resolve(round).await
+        } else {
+            BTreeSet::new()
+        }
     }
 }
 

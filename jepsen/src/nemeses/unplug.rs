@@ -18,7 +18,9 @@ pub static NEMESIS: Nemesis = Nemesis {
     layer: Layer::Network,
     requires: Requirement::Containers,
     lasts_ms: (500, 6000),
-    draw: |random, masters| Box::new(Unplug { target: Target::draw(random, masters, true), masters: BTreeSet::new() }),
+    draw: |random, masters| {
+        Box::new(Unplug { target: Target::draw(random, masters, true), masters: BTreeSet::new() })
+    },
 };
 
 struct Unplug {

@@ -20,7 +20,9 @@ pub static NEMESIS: Nemesis = Nemesis {
     layer: Layer::Process,
     requires: Requirement::Nothing,
     lasts_ms: (500, 3000),
-    draw: |random, masters| Box::new(Upgrade { target: Target::draw_one(random, masters), masters: BTreeSet::new() }),
+    draw: |random, masters| {
+        Box::new(Upgrade { target: Target::draw_one(random, masters), masters: BTreeSet::new() })
+    },
 };
 
 struct Upgrade {

@@ -35,8 +35,18 @@ struct Scenario {
 
 /// One row for each bug that the black-box test must find.
 static SCENARIOS: &[Scenario] = &[
-    Scenario { bug: Bug::NoFsync, workloads: &["set", "register"], nemeses: &["blackout"], length: SHORT },
-    Scenario { bug: Bug::StaleFollowerRead, workloads: &["register", "set"], nemeses: &["pause"], length: SHORT },
+    Scenario {
+        bug: Bug::NoFsync,
+        workloads: &["set", "register"],
+        nemeses: &["blackout"],
+        length: SHORT,
+    },
+    Scenario {
+        bug: Bug::StaleFollowerRead,
+        workloads: &["register", "set"],
+        nemeses: &["pause"],
+        length: SHORT,
+    },
     // Heartbeats must take a while, so that a write and a further read come in between.
     Scenario {
         bug: Bug::StaleReadIndex,
@@ -45,17 +55,57 @@ static SCENARIOS: &[Scenario] = &[
         length: LONG,
     },
     // A member refuses what its own state contradicts: only when members lag do such writes get into the log.
-    Scenario { bug: Bug::PreconditionIgnored, workloads: &["cas", "objects"], nemeses: &["latency"], length: LONG },
-    Scenario { bug: Bug::ResourceVersionSplicedWrong, workloads: &["cas", "watch"], nemeses: &[], length: SHORT },
-    Scenario { bug: Bug::NoChangeAsSeen, workloads: &["cas", "objects"], nemeses: &["latency"], length: LONG },
+    Scenario {
+        bug: Bug::PreconditionIgnored,
+        workloads: &["cas", "objects"],
+        nemeses: &["latency"],
+        length: LONG,
+    },
+    Scenario {
+        bug: Bug::ResourceVersionSplicedWrong,
+        workloads: &["cas", "watch"],
+        nemeses: &[],
+        length: SHORT,
+    },
+    Scenario {
+        bug: Bug::NoChangeAsSeen,
+        workloads: &["cas", "objects"],
+        nemeses: &["latency"],
+        length: LONG,
+    },
     Scenario { bug: Bug::EventLostAtResume, workloads: &["watch"], nemeses: &[], length: SHORT },
-    Scenario { bug: Bug::EventRepeatedAtResume, workloads: &["watch"], nemeses: &[], length: SHORT },
+    Scenario {
+        bug: Bug::EventRepeatedAtResume,
+        workloads: &["watch"],
+        nemeses: &[],
+        length: SHORT,
+    },
     Scenario { bug: Bug::RenewalForgotten, workloads: &["lease"], nemeses: &[], length: SHORT },
-    Scenario { bug: Bug::MarkedObjectsPanic, workloads: &["controllers", "set"], nemeses: &["kill"], length: SHORT },
-    Scenario { bug: Bug::RequestIdForgotten, workloads: &["counter"], nemeses: &["kill"], length: LONG },
-    Scenario { bug: Bug::FenceIgnored, workloads: &["append", "bank", "lock"], nemeses: &[], length: SHORT },
+    Scenario {
+        bug: Bug::MarkedObjectsPanic,
+        workloads: &["controllers", "set"],
+        nemeses: &["kill"],
+        length: SHORT,
+    },
+    Scenario {
+        bug: Bug::RequestIdForgotten,
+        workloads: &["counter"],
+        nemeses: &["kill"],
+        length: LONG,
+    },
+    Scenario {
+        bug: Bug::FenceIgnored,
+        workloads: &["append", "bank", "lock"],
+        nemeses: &[],
+        length: SHORT,
+    },
     Scenario { bug: Bug::HistoryMissesWrite, workloads: &["history"], nemeses: &[], length: SHORT },
-    Scenario { bug: Bug::HistoryKeepsNewVersion, workloads: &["history"], nemeses: &[], length: SHORT },
+    Scenario {
+        bug: Bug::HistoryKeepsNewVersion,
+        workloads: &["history"],
+        nemeses: &[],
+        length: SHORT,
+    },
     Scenario { bug: Bug::UndoForgetsDependents, workloads: &["undo"], nemeses: &[], length: SHORT },
     Scenario { bug: Bug::RestoreHidesGap, workloads: &["restore"], nemeses: &[], length: SHORT },
     Scenario { bug: Bug::RestoreOvershoots, workloads: &["restore"], nemeses: &[], length: LONG },
@@ -68,22 +118,40 @@ pub type CreateSite<'a> = &'a dyn Fn(usize, u64) -> Arc<dyn Site>;
 ///
 /// # Errors
 /// When a bug is not found, does not exist, or a round cannot be run.
-pub async fn run(only: Option<&str>, is_sample: bool, site: CreateSite<'_>, disks: bool) -> Result<()> {
+pub async fn run(
+    only: Option<&str>,
+    is_sample: bool,
+    site: CreateSite<'_>,
+    disks: bool,
+) -> Result<()> {
     let bugs: Vec<Bug> = match only {
         Some(name) => vec![Bug::named(name).with_context(|| format!("there is no bug {name}"))?],
         None => {
-            let is_beyond = |it: &Scenario| it.workloads.iter().any(|name| workloads::BEYOND_SAMPLE.contains(name));
-            SCENARIOS.iter().filter(|it| !is_sample || !is_beyond(it)).map(|scenario| scenario.bug).collect()
+            let is_beyond = |it: &Scenario| {
+                it.workloads.iter().any(|name| workloads::BEYOND_SAMPLE.contains(name))
+            };
+            SCENARIOS
+                .iter()
+                .filter(|it| !is_sample || !is_beyond(it))
+                .map(|scenario| scenario.bug)
+                .collect()
         }
     };
     let mut missed = Vec::new();
     for bug in bugs {
         let begun = Instant::now();
-        match find(bug, site, disks).await.with_context(|| format!("searching for {}", bug.name()))? {
-            SearchResult::Found(how) => {
-                print(&format!("{:<28} after {:>4.1} s: {how}", bug.name(), begun.elapsed().as_secs_f64()))
+        match find(bug, site, disks)
+            .await
+            .with_context(|| format!("searching for {}", bug.name()))?
+        {
+            SearchResult::Found(how) => print(&format!(
+                "{:<28} after {:>4.1} s: {how}",
+                bug.name(),
+                begun.elapsed().as_secs_f64()
+            )),
+            SearchResult::Impossible(why) => {
+                tests_skip::skip(format_args!("planted bug {}: {why}", bug.name()))
             }
-            SearchResult::Impossible(why) => tests_skip::skip(format_args!("planted bug {}: {why}", bug.name())),
             SearchResult::Missed => missed.push(bug.name()),
         }
     }
@@ -100,15 +168,19 @@ enum SearchResult {
 }
 
 async fn find(bug: Bug, site: CreateSite<'_>, disks: bool) -> Result<SearchResult> {
-    let scenario = SCENARIOS.iter().find(|scenario| scenario.bug == bug).context("no scenario: add a row")?;
+    let scenario =
+        SCENARIOS.iter().find(|scenario| scenario.bug == bug).context("no scenario: add a row")?;
     let begun = Instant::now();
     for seed in 1.. {
         if begun.elapsed() > LIMIT {
             break;
         }
         let site = site(3, seed);
-        let nemeses: Vec<_> = scenario.nemeses.iter().filter_map(|name| nemeses::find(name)).collect();
-        if let Some(why) = nemeses.iter().find_map(|nemesis| nemesis.requires.missing(&*site, disks)) {
+        let nemeses: Vec<_> =
+            scenario.nemeses.iter().filter_map(|name| nemeses::find(name)).collect();
+        if let Some(why) =
+            nemeses.iter().find_map(|nemesis| nemesis.requires.missing(&*site, disks))
+        {
             return Ok(SearchResult::Impossible(why));
         }
         let disks = nemeses.iter().any(|nemesis| nemesis.requires == Requirement::Disk);
@@ -130,7 +202,9 @@ async fn find(bug: Bug, site: CreateSite<'_>, disks: bool) -> Result<SearchResul
             plan.workloads.push(&panics::WORKLOAD);
             return match first_anomaly(&runner::run(plan).await?, &["available"]) {
                 Some(anomaly) => bail!("a panic was not contained: {anomaly}"),
-                None => Ok(SearchResult::Found("each panic was contained, and counted or reported".to_owned())),
+                None => Ok(SearchResult::Found(
+                    "each panic was contained, and counted or reported".to_owned(),
+                )),
             };
         }
         if let Some(how) = first_anomaly(&runner::run(plan).await?, SERVICE_CHECKERS) {
@@ -142,7 +216,11 @@ async fn find(bug: Bug, site: CreateSite<'_>, disks: bool) -> Result<SearchResul
 
 fn first_anomaly(result: &RoundResult, ignored: &[&str]) -> Option<String> {
     let checks = result.checks.iter().filter(|(checker, _)| !ignored.contains(&checker.name));
-    checks.filter_map(|(checker, check)| Some(format!("{}: {}", checker.name, check.anomalies.first()?.text))).next()
+    checks
+        .filter_map(|(checker, check)| {
+            Some(format!("{}: {}", checker.name, check.anomalies.first()?.text))
+        })
+        .next()
 }
 
 #[cfg(test)]
@@ -152,11 +230,23 @@ mod tests {
     #[test]
     fn every_bug_has_a_scenario_with_existing_names() {
         for bug in planted_bugs::ALL.iter().filter(|bug| bug.finders().jepsen) {
-            assert!(SCENARIOS.iter().any(|scenario| scenario.bug == *bug), "no scenario for {}", bug.name());
+            assert!(
+                SCENARIOS.iter().any(|scenario| scenario.bug == *bug),
+                "no scenario for {}",
+                bug.name()
+            );
         }
         for scenario in SCENARIOS {
-            assert!(scenario.workloads.iter().all(|name| workloads::find(name).is_some()), "{}", scenario.bug.name());
-            assert!(scenario.nemeses.iter().all(|name| nemeses::find(name).is_some()), "{}", scenario.bug.name());
+            assert!(
+                scenario.workloads.iter().all(|name| workloads::find(name).is_some()),
+                "{}",
+                scenario.bug.name()
+            );
+            assert!(
+                scenario.nemeses.iter().all(|name| nemeses::find(name).is_some()),
+                "{}",
+                scenario.bug.name()
+            );
         }
     }
 }

@@ -49,8 +49,7 @@ fn collection(group: &str, plural: &str) -> String {
 async fn create(round: Arc<Round>) -> Result<()> {
     let pod = |container: &str| json!({"containers": [{"name": container, "image": "app:1"}]});
     let labels = json!({"app": "marked"});
-    let set =
-        json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod("c")}});
+    let set = json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod("c")}});
     let mut session = Session::new(round.clone());
     for (path, name, spec) in [
         (collection("apis/apps/v1", "replicasets"), "panic-in-controller", set),
@@ -60,8 +59,10 @@ async fn create(round: Arc<Round>) -> Result<()> {
     ] {
         let object = json!({"metadata": {"name": name}, "spec": spec});
         for master in (0..round.cluster.masters()).cycle().take_while(|_| !round.is_over()) {
-            if matches!(session.post(master, &path, &object).await, Answer::Done(_) | Answer::Refused { code: 409, .. })
-            {
+            if matches!(
+                session.post(master, &path, &object).await,
+                Answer::Done(_) | Answer::Refused { code: 409, .. }
+            ) {
                 break;
             }
             round.pause(PAUSE).await;
@@ -87,7 +88,10 @@ async fn await_signs(round: Arc<Round>) -> Result<()> {
     let (client, pod) = (round.cluster.client(0).await?, collection("api/v1", "pods/panic-in-pod"));
     client.delete(&pod).await?.ok()?;
     while client.get(&pod).await?.status != 404 {
-        ensure!(begun.elapsed() < 2 * round.limit(LIMIT), "the pod that its node panics on is not removed");
+        ensure!(
+            begun.elapsed() < 2 * round.limit(LIMIT),
+            "the pod that its node panics on is not removed"
+        );
         tokio::time::sleep(PAUSE).await;
     }
     Ok(())
@@ -99,13 +103,24 @@ async fn signs(round: &Round, master: usize) -> Result<Vec<String>> {
     let mut signs = vec![format!("answered {}", answer.status.as_u16())];
     // The connection has outlived the panic.
     let metrics = String::from_utf8_lossy(&client.get("/metrics").await?.body).into_owned();
-    let counters =
-        metrics.lines().filter_map(|line| line.strip_prefix("trireme_panics_total{part=\"")?.split_once("\"} "));
-    signs.extend(counters.filter(|(_, count)| *count != "0").map(|(part, _)| format!("counted {part}")));
-    let events = client.get(&collection("api/v1", "events?fieldSelector=type%3DWarning")).await?.success()?;
+    let counters = metrics
+        .lines()
+        .filter_map(|line| line.strip_prefix("trireme_panics_total{part=\"")?.split_once("\"} "));
+    signs.extend(
+        counters.filter(|(_, count)| *count != "0").map(|(part, _)| format!("counted {part}")),
+    );
+    let events = client
+        .get(&collection("api/v1", "events?fieldSelector=type%3DWarning"))
+        .await?
+        .success()?;
     let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let panics =
-        events["items"].as_array().into_iter().flatten().filter(|event| word(&event["message"]).contains("panic at"));
-    signs.extend(panics.map(|event| format!("{} {}", word(&event["reason"]), word(&event["involvedObject"]["name"]))));
+    let panics = events["items"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(|event| word(&event["message"]).contains("panic at"));
+    signs.extend(panics.map(|event| {
+        format!("{} {}", word(&event["reason"]), word(&event["involvedObject"]["name"]))
+    }));
     Ok(signs)
 }

@@ -54,8 +54,10 @@ impl Frame {
                 );
             }
         }
-        let step =
-            [1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 120.0].into_iter().find(|s| self.seconds / s < 14.0).unwrap_or(600.0);
+        let step = [1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 120.0]
+            .into_iter()
+            .find(|s| self.seconds / s < 14.0)
+            .unwrap_or(600.0);
         let mut at = 0.0;
         while at <= self.seconds {
             let x = self.x(Duration::from_secs_f64(at));
@@ -83,15 +85,21 @@ pub(super) fn latency(record: &RoundRecord) -> String {
     for (ms, label) in [(1.0, "1 ms"), (10.0, "10 ms"), (100.0, "100 ms"), (1000.0, "1 s")] {
         level(&mut svg, y(ms), label);
     }
-    let (bad, good): (Vec<&Sample>, Vec<&Sample>) = record.samples.iter().partition(|sample| !sample.served);
-    let thin = |samples: Vec<&Sample>, shown: &mut String, colour: &dyn Fn(&Sample) -> &'static str| {
+    let (bad, good): (Vec<&Sample>, Vec<&Sample>) =
+        record.samples.iter().partition(|sample| !sample.served);
+    let thin = |samples: Vec<&Sample>,
+                shown: &mut String,
+                colour: &dyn Fn(&Sample) -> &'static str| {
         let every = samples.len().div_ceil(POINTS_MAX).max(1);
         // The slowest of each few, so that no peak is lost.
         for few in samples.chunks(every) {
-            let Some(slowest) = few.iter().max_by_key(|sample| sample.ended - sample.begun) else { continue };
+            let Some(slowest) = few.iter().max_by_key(|sample| sample.ended - sample.begun) else {
+                continue;
+            };
             let ms = (slowest.ended - slowest.begun).as_secs_f64() * 1000.0;
             let (x, y, colour) = (frame.x(slowest.ended), y(ms), colour(slowest));
-            let _ = write!(shown, "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"1.3\" fill=\"{colour}\"/>");
+            let _ =
+                write!(shown, "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"1.3\" fill=\"{colour}\"/>");
         }
     };
     thin(good, &mut svg, &|sample| if sample.write { "#2a8f3c" } else { "#3b6fe8" });
@@ -133,8 +141,10 @@ pub(super) fn throughput(record: &RoundRecord) -> String {
 /// Which masters the faults leave in the majority, which one leads, and when requests failed.
 pub(super) fn masters(record: &RoundRecord) -> String {
     let frame = Frame::of(record);
-    let mut svg =
-        frame.begin("Masters: pale green where it must serve, dark where it leads, red where a request failed", record);
+    let mut svg = frame.begin(
+        "Masters: pale green where it must serve, dark where it leads, red where a request failed",
+        record,
+    );
     let row = HEIGHT / record.masters.max(1) as f64;
     for span in spans(&record.faults, record.masters, record.length) {
         for master in span.core {
@@ -159,8 +169,11 @@ pub(super) fn masters(record: &RoundRecord) -> String {
     }
     for sample in record.samples.iter().filter(|sample| !sample.served) {
         let (x, y) = (frame.x(sample.ended), sample.master as f64 * row + 4.0);
-        let _ =
-            write!(svg, "<rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"1.5\" height=\"{:.1}\" fill=\"#d11\"/>", row - 8.0);
+        let _ = write!(
+            svg,
+            "<rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"1.5\" height=\"{:.1}\" fill=\"#d11\"/>",
+            row - 8.0
+        );
     }
     for master in 0..record.masters {
         let y = master as f64 * row + row / 2.0 + 4.0;

@@ -109,7 +109,12 @@ fn faults(html: &mut String, result: &RoundResult) {
 fn elections(html: &mut String, result: &RoundResult) {
     html.push_str("<h2>Elections</h2><table><tr><th>seen at</th><th>leader</th><th>term</th></tr>");
     for (at, leader, term) in crate::common::timeline::elections(&result.record.statuses) {
-        let _ = write!(html, "<tr><td>{}</td><td>{}</td><td>{term}</td></tr>", seconds(at), cluster::name(leader));
+        let _ = write!(
+            html,
+            "<tr><td>{}</td><td>{}</td><td>{term}</td></tr>",
+            seconds(at),
+            cluster::name(leader)
+        );
     }
     html.push_str("</table>");
 }
@@ -143,12 +148,19 @@ mod tests {
         let mut check = CheckResult::clean("3 <calls>");
         check.add("1 < 2 & so on", Vec::new());
         let result = RoundResult {
-            record: RoundRecord { masters: 3, length: Duration::from_secs(9), ..RoundRecord::default() },
+            record: RoundRecord {
+                masters: 3,
+                length: Duration::from_secs(9),
+                ..RoundRecord::default()
+            },
             checks: vec![(checkers::ALL[0], check)],
             folder: None,
         };
         let page = page("round", "./x chaos", &result);
         assert!(page.contains("3 &lt;calls&gt;") && page.contains("1 &lt; 2 &amp; so on"));
-        assert!(!page.contains("http") || page.contains("http://www.w3.org/2000/svg"), "it loads nothing");
+        assert!(
+            !page.contains("http") || page.contains("http://www.w3.org/2000/svg"),
+            "it loads nothing"
+        );
     }
 }

@@ -10,8 +10,8 @@ use api_proto::etcd::etcdserverpb::lease_client::LeaseClient;
 use api_proto::etcd::etcdserverpb::request_op::Request;
 use api_proto::etcd::etcdserverpb::response_op::Response;
 use api_proto::etcd::etcdserverpb::{
-    Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest,
-    RangeRequest, RequestOp, TxnRequest, TxnResponse,
+    Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest,
+    PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
 };
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Status};
@@ -129,16 +129,22 @@ impl EtcdSession {
             // The channel may be broken: the next request gets a new one.
             self.channels[master] = None;
         }
-        let (ended, served) = (self.round.recorder.now(), matches!(answer, Answer::Done(_) | Answer::Refused(_)));
+        let (ended, served) =
+            (self.round.recorder.now(), matches!(answer, Answer::Done(_) | Answer::Refused(_)));
         self.round.samples.push(Sample { master, begun, ended, served, write, contends: false });
         answer
     }
 
     /// Runs a transaction.
     pub async fn txn(&mut self, master: usize, txn: TxnRequest) -> Answer<TxnResponse> {
-        let writes = |ops: &[RequestOp]| ops.iter().any(|op| !matches!(op.request, Some(Request::RequestRange(_))));
+        let writes = |ops: &[RequestOp]| {
+            ops.iter().any(|op| !matches!(op.request, Some(Request::RequestRange(_))))
+        };
         let write = writes(&txn.success) || writes(&txn.failure);
-        self.send(master, write, async |channel| Ok(KvClient::new(channel).txn(txn).await?.into_inner())).await
+        self.send(master, write, async |channel| {
+            Ok(KvClient::new(channel).txn(txn).await?.into_inner())
+        })
+        .await
     }
 
     /// Grants a lease, and returns its id.
@@ -164,8 +170,10 @@ impl EtcdSession {
             let requests = futures::stream::iter([LeaseKeepAliveRequest { id }]);
             // The stream of requests stays open until the answer is there, as with etcd's own client.
             let requests = futures::StreamExt::chain(requests, futures::stream::pending());
-            let mut answers = LeaseClient::new(channel).lease_keep_alive(requests).await?.into_inner();
-            let answer = answers.message().await?.ok_or_else(|| Status::unknown("the stream ended"))?;
+            let mut answers =
+                LeaseClient::new(channel).lease_keep_alive(requests).await?.into_inner();
+            let answer =
+                answers.message().await?.ok_or_else(|| Status::unknown("the stream ended"))?;
             Ok(answer.ttl)
         })
         .await
@@ -191,7 +199,8 @@ pub fn put(key: &str, value: &str, lease: i64) -> RequestOp {
 
 /// Deletes one key.
 pub fn delete(key: &str) -> RequestOp {
-    let range = DeleteRangeRequest { key: key.as_bytes().to_vec().into(), ..DeleteRangeRequest::default() };
+    let range =
+        DeleteRangeRequest { key: key.as_bytes().to_vec().into(), ..DeleteRangeRequest::default() };
     RequestOp { request: Some(Request::RequestDeleteRange(range)) }
 }
 

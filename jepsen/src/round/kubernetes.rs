@@ -52,7 +52,11 @@ impl Answer {
         let say = |field: &str| body[field].as_str().unwrap_or_default().to_owned();
         // After a server error the request may have been done or not.
         if reply.status.is_client_error() && reply.status != StatusCode::REQUEST_TIMEOUT {
-            return Self::Refused { code: reply.status.as_u16(), reason: say("reason"), message: say("message") };
+            return Self::Refused {
+                code: reply.status.as_u16(),
+                reason: say("reason"),
+                message: say("message"),
+            };
         }
         Self::Unknown(format!("{}: {}", reply.status, say("message")))
     }
@@ -105,7 +109,8 @@ impl Session {
     /// When it does not answer.
     pub async fn connection(&mut self, master: usize) -> anyhow::Result<Client> {
         // A connection that the server closed is replaced, as any client does.
-        if let Some(client) = self.connections[master].as_ref().filter(|client| !client.is_closed()) {
+        if let Some(client) = self.connections[master].as_ref().filter(|client| !client.is_closed())
+        {
             return Ok(client.clone());
         }
         let cluster = &self.round.cluster;
@@ -139,7 +144,15 @@ impl Session {
     /// PATCH with a JSON merge patch.
     pub async fn merge(&mut self, master: usize, path: &str, patch: &Value) -> Answer {
         let contends = patch["metadata"]["resourceVersion"].is_null();
-        self.send(master, Method::PATCH, path, "application/merge-patch+json", patch.to_string(), contends).await
+        self.send(
+            master,
+            Method::PATCH,
+            path,
+            "application/merge-patch+json",
+            patch.to_string(),
+            contends,
+        )
+        .await
     }
 
     /// DELETE, with `DeleteOptions` or `Null`.
@@ -165,7 +178,9 @@ impl Session {
             Err(error) => Answer::NotSent(format!("connecting: {error:#}")),
             Ok(client) => {
                 let client = client.impersonating(self.user.as_deref());
-                match tokio::time::timeout(REQUEST_LIMIT, client.send(method, path, kind, body)).await {
+                match tokio::time::timeout(REQUEST_LIMIT, client.send(method, path, kind, body))
+                    .await
+                {
                     Ok(Ok(reply)) => Answer::of(&reply),
                     Ok(Err(error)) => {
                         self.disconnect(master);
@@ -192,7 +207,10 @@ mod tests {
     #[test]
     fn only_certain_answers_settle_a_write() {
         let check = |status: u16, body: &str, expected: &str| {
-            let reply = Reply { status: StatusCode::from_u16(status).unwrap(), body: body.to_owned().into() };
+            let reply = Reply {
+                status: StatusCode::from_u16(status).unwrap(),
+                body: body.to_owned().into(),
+            };
             let end = match Answer::of(&reply).end_of_write(|v| v) {
                 End::Ok(_) => "ok",
                 End::Fail(_) | End::Refused { .. } => "fail",

@@ -89,12 +89,23 @@ impl Round {
     }
 
     /// Records whether a property holds that a nemesis checks during its fault.
-    pub async fn expect(&self, property: &'static str, check: impl Future<Output = anyhow::Result<()>>) {
+    pub async fn expect(
+        &self,
+        property: &'static str,
+        check: impl Future<Output = anyhow::Result<()>>,
+    ) {
         let process = self.recorder.process();
-        let call =
-            Call { process, workload: "expectations", f: property, key: String::new(), input: Value::Null, master: 0 };
+        let call = Call {
+            process,
+            workload: "expectations",
+            f: property,
+            key: String::new(),
+            input: Value::Null,
+            master: 0,
+        };
         let ticket = self.recorder.invoke(call);
-        let end = check.await.map_or_else(|why| End::Fail(format!("{why:#}")), |()| End::Ok(Value::Null));
+        let end =
+            check.await.map_or_else(|why| End::Fail(format!("{why:#}")), |()| End::Ok(Value::Null));
         self.recorder.complete(ticket, end);
     }
 

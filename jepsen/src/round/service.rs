@@ -47,7 +47,8 @@ impl Round {
     /// for a few seconds.
     pub async fn has_recovered(&self, master: usize, limit: Duration) -> bool {
         self.cluster.wait_ready(master, limit).await.is_ok()
-            && (self.probe.is_none() || timeout(limit, self.until_served(master, Probe::Read)).await.is_ok())
+            && (self.probe.is_none()
+                || timeout(limit, self.until_served(master, Probe::Read)).await.is_ok())
     }
 
     fn majority(&self) -> BTreeSet<usize> {
@@ -68,7 +69,11 @@ impl Round {
                 let waited = (now - since).saturating_sub(self.stalls.all().within(since, now));
                 if waited > self.limit(if waiting == majority { FIRST_LIMIT } else { ALL_LIMIT }) {
                     let names: Vec<String> = waiting.into_iter().map(cluster::name).collect();
-                    bail!("{} did not serve for {waited:.1?}, under {:?}", names.join(", "), self.faults.active());
+                    bail!(
+                        "{} did not serve for {waited:.1?}, under {:?}",
+                        names.join(", "),
+                        self.faults.active()
+                    );
                 }
                 match timeout(PAUSE, probes.next()).await {
                     Ok(Some(master)) => waiting.retain(|other| *other != master),
@@ -89,7 +94,9 @@ impl Round {
     async fn send_probe(&self, master: usize, probe: Probe) -> Result<()> {
         let client = self.cluster.client_within(master, self.limit(FIRST_LIMIT)).await?;
         let reply = match probe {
-            Probe::Write => client.post(CONFIG_MAPS, &json!({"metadata": {"generateName": "probe-"}})).await?,
+            Probe::Write => {
+                client.post(CONFIG_MAPS, &json!({"metadata": {"generateName": "probe-"}})).await?
+            }
             Probe::Read => client.get(&format!("{CONFIG_MAPS}?limit=1")).await?,
         };
         reply.success().map(drop)

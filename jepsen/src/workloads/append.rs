@@ -40,7 +40,14 @@ async fn run(round: Arc<Round>, number: usize) -> Result<()> {
     while !round.is_over() {
         let steps = draw(&round, &mut random, &mut next);
         let master = random.random_range(0..round.cluster.masters());
-        let call = Call { process, workload: "append", f: "txn", key: String::new(), input: json!(steps), master };
+        let call = Call {
+            process,
+            workload: "append",
+            f: "txn",
+            key: String::new(),
+            input: json!(steps),
+            master,
+        };
         let ticket = round.recorder.invoke(call);
         let end = transact(&mut session, master, &steps).await;
         if matches!(end, End::Info(_)) {
@@ -78,16 +85,22 @@ async fn transact(session: &mut EtcdSession, master: usize, steps: &[Value]) -> 
     let mut lists: Vec<&str> = steps.iter().map(list_of).collect();
     lists.sort_unstable();
     lists.dedup();
-    let reading = TxnRequest { success: lists.iter().map(|list| get(list)).collect(), ..TxnRequest::default() };
+    let reading = TxnRequest {
+        success: lists.iter().map(|list| get(list)).collect(),
+        ..TxnRequest::default()
+    };
     let seen = match session.txn(master, reading).await {
         Answer::Done(response) => read_results(&response),
         // Nothing has been written.
-        Answer::Refused(why) | Answer::NotSent(why) | Answer::Unknown(why) => return End::Fail(why),
+        Answer::Refused(why) | Answer::NotSent(why) | Answer::Unknown(why) => {
+            return End::Fail(why);
+        }
     };
     let mut held: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     let mut conditions = Vec::new();
     for (list, (value, revision)) in lists.iter().zip(&seen) {
-        let elements = value.iter().flat_map(|text| text.split(',')).filter_map(|text| text.parse().ok());
+        let elements =
+            value.iter().flat_map(|text| text.split(',')).filter_map(|text| text.parse().ok());
         held.insert(list, elements.collect());
         conditions.push(changed_at(list, *revision));
     }

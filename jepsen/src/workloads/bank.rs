@@ -52,10 +52,17 @@ async fn run(round: Arc<Round>, number: usize) -> Result<()> {
         let to = (from + random.random_range(1..ACCOUNTS)) % ACCOUNTS;
         let amount = random.random_range(1..20);
         let reads = random.random_bool(0.4);
-        let input = if reads { Value::Null } else { json!({"from": from, "to": to, "amount": amount}) };
+        let input =
+            if reads { Value::Null } else { json!({"from": from, "to": to, "amount": amount}) };
         let f = if reads { "read" } else { "transfer" };
-        let ticket =
-            round.recorder.invoke(Call { process, workload: "bank", f, key: "bank".to_owned(), input, master });
+        let ticket = round.recorder.invoke(Call {
+            process,
+            workload: "bank",
+            f,
+            key: "bank".to_owned(),
+            input,
+            master,
+        });
         let end = if reads {
             balances(&mut session, master).await
         } else {
@@ -75,7 +82,9 @@ async fn run(round: Arc<Round>, number: usize) -> Result<()> {
 async fn open(session: &mut EtcdSession, master: usize) -> bool {
     let txn = TxnRequest {
         compare: (0..ACCOUNTS).map(|number| created_at(&account(number), 0)).collect(),
-        success: (0..ACCOUNTS).map(|number| put(&account(number), &BALANCE.to_string(), 0)).collect(),
+        success: (0..ACCOUNTS)
+            .map(|number| put(&account(number), &BALANCE.to_string(), 0))
+            .collect(),
         failure: Vec::new(),
     };
     matches!(session.txn(master, txn).await, Answer::Done(_))
@@ -93,14 +102,23 @@ async fn balances(session: &mut EtcdSession, master: usize) -> End {
     }
 }
 
-async fn transfer(session: &mut EtcdSession, master: usize, (from, to): (usize, usize), amount: i64) -> End {
+async fn transfer(
+    session: &mut EtcdSession,
+    master: usize,
+    (from, to): (usize, usize),
+    amount: i64,
+) -> End {
     let accounts = [account(from), account(to)];
-    let reading = TxnRequest { success: accounts.iter().map(|a| get(a)).collect(), ..TxnRequest::default() };
+    let reading =
+        TxnRequest { success: accounts.iter().map(|a| get(a)).collect(), ..TxnRequest::default() };
     let seen = match session.txn(master, reading).await {
         Answer::Done(response) => read_results(&response),
-        Answer::Refused(why) | Answer::NotSent(why) | Answer::Unknown(why) => return End::Fail(why),
+        Answer::Refused(why) | Answer::NotSent(why) | Answer::Unknown(why) => {
+            return End::Fail(why);
+        }
     };
-    let balance = |side: usize| seen[side].0.as_ref().and_then(|text| text.parse::<i64>().ok()).unwrap_or(0);
+    let balance =
+        |side: usize| seen[side].0.as_ref().and_then(|text| text.parse::<i64>().ok()).unwrap_or(0);
     if balance(0) < amount {
         return End::Fail("there is not enough".to_owned());
     }

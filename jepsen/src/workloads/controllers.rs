@@ -32,7 +32,10 @@ pub static WORKLOAD: Workload = Workload {
     clients: 2,
     nodes: 3,
     uses_etcd: false,
-    run: |round, number| async move { if number == 0 { drive(round).await } else { watch_pods(round).await } }.boxed(),
+    run: |round, number| {
+        async move { if number == 0 { drive(round).await } else { watch_pods(round).await } }
+            .boxed()
+    },
     finish: None,
 };
 
@@ -63,7 +66,10 @@ async fn drive(round: Arc<Round>) -> Result<()> {
         round,
     };
     let mut size = 4;
-    while !driver.until_done("create", json!({"from": 0, "to": size}), Method::Create(deployment(size))).await {
+    while !driver
+        .until_done("create", json!({"from": 0, "to": size}), Method::Create(deployment(size)))
+        .await
+    {
         if driver.round.is_over() {
             return Ok(());
         }
@@ -108,7 +114,14 @@ struct Driver {
 
 impl Driver {
     fn call(&self, f: &'static str, input: Value, master: usize) -> Call {
-        Call { process: self.process, workload: "controllers", f, key: NAME.to_owned(), input, master }
+        Call {
+            process: self.process,
+            workload: "controllers",
+            f,
+            key: NAME.to_owned(),
+            input,
+            master,
+        }
     }
 
     /// Sends a change until it is known to be done. Each sets a state, so that sending it twice does no harm.
@@ -119,10 +132,14 @@ impl Driver {
             let master = self.random.random_range(0..self.round.cluster.masters());
             let answer = match &method {
                 Method::Create(object) => self.session.post(master, &deployments(), object).await,
-                Method::Merge(patch) => self.session.merge(master, &format!("{}/{NAME}", deployments()), patch).await,
+                Method::Merge(patch) => {
+                    self.session.merge(master, &format!("{}/{NAME}", deployments()), patch).await
+                }
             };
             let end = match answer {
-                Answer::Done(body) => End::Ok(json!({"version": body["metadata"]["resourceVersion"]})),
+                Answer::Done(body) => {
+                    End::Ok(json!({"version": body["metadata"]["resourceVersion"]}))
+                }
                 Answer::Refused { reason, .. } if reason == "AlreadyExists" => End::Ok(Value::Null),
                 Answer::Refused { reason, message, .. } => End::Refused { reason, why: message },
                 Answer::NotSent(_) | Answer::Unknown(_) => {
@@ -177,7 +194,8 @@ impl Driver {
         let object = &list["items"][0];
         let status = |field: &str| object["status"][field].as_u64().unwrap_or(0);
         let same = object["status"]["observedGeneration"] == object["metadata"]["generation"]
-            && [status("replicas"), status("updatedReplicas"), status("availableReplicas")] == [size; 3];
+            && [status("replicas"), status("updatedReplicas"), status("availableReplicas")]
+                == [size; 3];
         same.then(|| list["metadata"]["resourceVersion"].as_str()?.parse().ok())?
     }
 }
@@ -185,8 +203,14 @@ impl Driver {
 /// Watches the pods during the whole round, through one master after another.
 async fn watch_pods(round: Arc<Round>) -> Result<()> {
     let process = round.recorder.process();
-    let call =
-        Call { process, workload: "controllers", f: "pods", key: NAME.to_owned(), input: Value::Null, master: 0 };
+    let call = Call {
+        process,
+        workload: "controllers",
+        f: "pods",
+        key: NAME.to_owned(),
+        input: Value::Null,
+        master: 0,
+    };
     let ticket = round.recorder.invoke(call);
     let path = format!("/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=app%3D{NAME}");
     let pods = watcher::watch_all(&round, "controllers' watcher", &path, seen).await;
@@ -198,7 +222,14 @@ async fn watch_pods(round: Arc<Round>) -> Result<()> {
 fn seen(revision: u64, event: &Value) -> Value {
     let object = &event["object"];
     let conditions = object["status"]["conditions"].as_array();
-    let ready = conditions.is_some_and(|all| all.iter().any(|c| c["type"] == "Ready" && c["status"] == "True"));
+    let ready = conditions
+        .is_some_and(|all| all.iter().any(|c| c["type"] == "Ready" && c["status"] == "True"));
     let terminating = object["metadata"]["deletionTimestamp"].is_string();
-    json!([revision, object["metadata"]["name"], event["type"] != "DELETED", ready && !terminating, terminating])
+    json!([
+        revision,
+        object["metadata"]["name"],
+        event["type"] != "DELETED",
+        ready && !terminating,
+        terminating
+    ])
 }

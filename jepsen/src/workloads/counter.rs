@@ -31,13 +31,21 @@ pub static WORKLOAD: Workload = Workload {
 async fn run(round: Arc<Round>, number: usize) -> Result<()> {
     let masters = round.cluster.masters();
     let mut config = Config::from_kubeconfig(&round.cluster.folder().join("admin/kubeconfig"))?;
-    config.options.masters = (0..masters).map(|index| round.cluster.site().api(index).to_string()).collect();
+    config.options.masters =
+        (0..masters).map(|index| round.cluster.site().api(index).to_string()).collect();
     config.options.deadline = DEADLINE;
     let client = config.connect()?;
     let key = format!("/counters/{number}");
     // The client chooses its masters, so the call names none of them.
     let process = round.recorder.process();
-    let call = Call { process, workload: "counter", f: "count", key: key.clone(), input: Value::Null, master: masters };
+    let call = Call {
+        process,
+        workload: "counter",
+        f: "count",
+        key: key.clone(),
+        input: Value::Null,
+        master: masters,
+    };
     let ticket = round.recorder.invoke(call);
     let mut acknowledged = 0;
     let mut unknown = 0;
@@ -50,7 +58,9 @@ async fn run(round: Arc<Round>, number: usize) -> Result<()> {
         round.pause(PAUSE).await;
     }
     let end = match client.get(key, Freshness::Linearizable).await {
-        Ok((entry, _)) => End::Ok(json!([acknowledged, unknown, entry.map_or(0, |entry| entry.version)])),
+        Ok((entry, _)) => {
+            End::Ok(json!([acknowledged, unknown, entry.map_or(0, |entry| entry.version)]))
+        }
         Err(error) => End::Fail(error.to_string()),
     };
     round.recorder.complete(ticket, end);

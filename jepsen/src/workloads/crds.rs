@@ -36,7 +36,8 @@ async fn run(round: Arc<Round>, number: usize) -> anyhow::Result<()> {
 
 async fn define_and_delete(client: &mut Toggle, kind: &str) {
     let plural = format!("{}s", kind.to_lowercase());
-    let (path, instances) = (format!("{DEFINITIONS}/{plural}.{GROUP}"), format!("/apis/{GROUP}/v1/{plural}"));
+    let (path, instances) =
+        (format!("{DEFINITIONS}/{plural}.{GROUP}"), format!("/apis/{GROUP}/v1/{plural}"));
     let definition = json!({"metadata": {"name": format!("{plural}.{GROUP}")}, "spec": {
         "group": GROUP, "scope": "Cluster", "names": {"kind": kind, "plural": plural},
         "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}}],
@@ -48,14 +49,17 @@ async fn define_and_delete(client: &mut Toggle, kind: &str) {
         return;
     }
     client.probe(kind, None, &instances).await;
-    let instance = json!({"apiVersion": format!("{GROUP}/v1"), "kind": kind, "metadata": {"name": "one"}});
+    let instance =
+        json!({"apiVersion": format!("{GROUP}/v1"), "kind": kind, "metadata": {"name": "one"}});
     if let Answer::Done(_) = client.admin.post(master, &instances, &instance).await {
         client.probe(kind, None, &format!("{instances}/one")).await;
     }
     let (ticket, master) = client.begin("close", kind);
     let written = client.admin.delete(master, &path, &Value::Null).await;
-    let answer =
-        wait_for(client, master, &path, written, |read| matches!(read, Answer::Refused { code: 404, .. })).await;
+    let answer = wait_for(client, master, &path, written, |read| {
+        matches!(read, Answer::Refused { code: 404, .. })
+    })
+    .await;
     client.end(ticket, answer);
     client.probe(kind, None, &instances).await;
 }

@@ -34,8 +34,11 @@ pub static WORKLOAD: Workload = Workload {
 
 /// Waits until the cluster keeps history, or the round is over.
 pub(super) async fn wait_for_history(round: &Round) {
-    let is_kept = || async { round.cluster.client(0).await?.get("/trireme/v1/history?limit=1").await?.ok() };
-    while !round.is_over() && !matches!(tokio::time::timeout(Duration::from_secs(1), is_kept()).await, Ok(Ok(()))) {
+    let is_kept =
+        || async { round.cluster.client(0).await?.get("/trireme/v1/history?limit=1").await?.ok() };
+    while !round.is_over()
+        && !matches!(tokio::time::timeout(Duration::from_secs(1), is_kept()).await, Ok(Ok(())))
+    {
         round.pause(Duration::from_millis(100)).await;
     }
 }
@@ -44,7 +47,8 @@ pub(super) async fn wait_for_history(round: &Round) {
 pub(super) async fn changes(session: &mut Session, master: usize, query: &str) -> Answer {
     let (mut items, mut token) = (Vec::new(), String::new());
     loop {
-        let path = format!("/trireme/v1/history?objects=true&limit={PAGE}&{query}&continue={token}");
+        let path =
+            format!("/trireme/v1/history?objects=true&limit={PAGE}&{query}&continue={token}");
         let answer = session.get(master, &path).await;
         let Answer::Done(page) = answer else { return answer };
         items.extend(page["items"].as_array().into_iter().flatten().cloned());
@@ -62,29 +66,49 @@ fn generation(round: &Round) -> u128 {
 /// Each call is a process of its own: the checker needs no order among them.
 fn invoke(round: &Round, master: usize, f: &'static str, key: &str, input: Value) -> Ticket {
     let process = round.recorder.process();
-    round.recorder.invoke(Call { process, workload: "history", f, key: key.to_owned(), input, master })
+    round.recorder.invoke(Call {
+        process,
+        workload: "history",
+        f,
+        key: key.to_owned(),
+        input,
+        master,
+    })
 }
 
 async fn run(round: Arc<Round>, number: usize) -> anyhow::Result<()> {
-    let (mut random, mut session) = (round.random(&format!("history {number}")), Session::new(round.clone()));
+    let (mut random, mut session) =
+        (round.random(&format!("history {number}")), Session::new(round.clone()));
     // Each generation and revision that was listed, with what the list had.
     let mut lists: Vec<(String, Value)> = Vec::new();
     wait_for_history(&round).await;
     for count in (0u64..).take_while(|_| !round.is_over()) {
-        let (master, set) =
-            (random.random_range(0..round.cluster.masters()), format!("history-{}", generation(&round)));
-        let (name, value) =
-            (format!("{set}-{}", random.random_range(0..OBJECTS)), (number as u64 + 1) * 1_000_000 + count);
+        let (master, set) = (
+            random.random_range(0..round.cluster.masters()),
+            format!("history-{}", generation(&round)),
+        );
+        let (name, value) = (
+            format!("{set}-{}", random.random_range(0..OBJECTS)),
+            (number as u64 + 1) * 1_000_000 + count,
+        );
         let object = json!({"metadata": {"name": name, "labels": {"history": set}}, "data": {"v": value.to_string()}});
         let path = format!("{}/{name}", collection());
         match random.random_range(0..10) {
             choice @ 0..5 => {
-                let ticket = invoke(&round, master, if choice < 2 { "create" } else { "write" }, &name, json!(value));
+                let ticket = invoke(
+                    &round,
+                    master,
+                    if choice < 2 { "create" } else { "write" },
+                    &name,
+                    json!(value),
+                );
                 let answer = match choice < 2 {
                     true => session.post(master, &collection(), &object).await,
                     false => session.merge(master, &path, &object).await,
                 };
-                round.recorder.complete(ticket, answer.end_of_write(|body| json!({"version": holds(&body)})));
+                round
+                    .recorder
+                    .complete(ticket, answer.end_of_write(|body| json!({"version": holds(&body)})));
             }
             5 => {
                 let ticket = invoke(&round, master, "delete", &name, Value::Null);
@@ -93,13 +117,20 @@ async fn run(round: Arc<Round>, number: usize) -> anyhow::Result<()> {
             }
             6 => {
                 if let Answer::Done(list) = session.get(master, &selected(&set)).await {
-                    lists.push((set, json!({"at": list["metadata"]["resourceVersion"], "seen": list["items"]})));
+                    lists.push((
+                        set,
+                        json!({"at": list["metadata"]["resourceVersion"], "seen": list["items"]}),
+                    ));
                 }
             }
             7 | 8 if !lists.is_empty() => {
                 let (set, seen) = &lists[random.random_range(0..lists.len())];
                 let ticket = invoke(&round, master, "past", set, seen.clone());
-                let path = format!("/trireme/at/{}{}", seen["at"].as_str().unwrap_or_default(), selected(set));
+                let path = format!(
+                    "/trireme/at/{}{}",
+                    seen["at"].as_str().unwrap_or_default(),
+                    selected(set)
+                );
                 let answer = session.get(master, &path).await;
                 round.recorder.complete(ticket, answer.end_of_read(|list| list["items"].clone()));
             }
@@ -121,10 +152,15 @@ fn selected(set: &str) -> String {
 
 async fn read_changes(round: &Round, session: &mut Session, master: usize, name: &str) {
     let ticket = invoke(round, master, "changes", name, Value::Null);
-    let answer =
-        changes(session, master, &format!("namespace={HISTORY_NAMESPACE}&resource=configmaps&name={name}")).await;
+    let answer = changes(
+        session,
+        master,
+        &format!("namespace={HISTORY_NAMESPACE}&resource=configmaps&name={name}"),
+    )
+    .await;
     let summary = |item: &Value| json!({"previous": holds(&item["previous"]), "version": holds(&item["object"])});
-    let end = answer.end_of_read(|items| items.as_array().into_iter().flatten().map(summary).collect());
+    let end =
+        answer.end_of_read(|items| items.as_array().into_iter().flatten().map(summary).collect());
     round.recorder.complete(ticket, end);
 }
 

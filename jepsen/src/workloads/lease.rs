@@ -27,7 +27,8 @@ pub static WORKLOAD: Workload = Workload {
 
 async fn run(round: Arc<Round>, number: usize) -> Result<()> {
     let mut random = round.random(&format!("lease {number}"));
-    let mut client = Client { session: EtcdSession::new(round.clone())?, round, key: String::new() };
+    let mut client =
+        Client { session: EtcdSession::new(round.clone())?, round, key: String::new() };
     for count in 0.. {
         if client.round.is_over() {
             break;
@@ -54,7 +55,9 @@ async fn run(round: Arc<Round>, number: usize) -> Result<()> {
         }
         // Until the key is gone, or certainly should be.
         for _ in 0..40 {
-            if client.round.is_over() || client.read(random.random_range(0..masters)).await == Some(false) {
+            if client.round.is_over()
+                || client.read(random.random_range(0..masters)).await == Some(false)
+            {
                 break;
             }
             client.round.pause(Duration::from_millis(250)).await;
@@ -70,9 +73,21 @@ struct Client {
 }
 
 impl Client {
-    fn begin(&self, f: &'static str, input: Value, master: usize) -> crate::common::history::Ticket {
+    fn begin(
+        &self,
+        f: &'static str,
+        input: Value,
+        master: usize,
+    ) -> crate::common::history::Ticket {
         let process = self.round.recorder.process();
-        self.round.recorder.invoke(Call { process, workload: "lease", f, key: self.key.clone(), input, master })
+        self.round.recorder.invoke(Call {
+            process,
+            workload: "lease",
+            f,
+            key: self.key.clone(),
+            input,
+            master,
+        })
     }
 
     async fn grant(&mut self, master: usize, ttl_s: i64) -> Option<i64> {
@@ -85,7 +100,8 @@ impl Client {
 
     async fn put(&mut self, master: usize, id: i64) -> bool {
         let ticket = self.begin("put", json!(id), master);
-        let txn = TxnRequest { success: vec![put(&self.key, "alive", id)], ..TxnRequest::default() };
+        let txn =
+            TxnRequest { success: vec![put(&self.key, "alive", id)], ..TxnRequest::default() };
         let answer = self.session.txn(master, txn).await;
         let done = matches!(answer, Answer::Done(_));
         self.round.recorder.complete(ticket, end(answer, |_| Value::Null));
@@ -115,7 +131,9 @@ impl Client {
         let txn = TxnRequest { success: vec![get(&self.key)], ..TxnRequest::default() };
         let answer = self.session.txn(master, txn).await;
         let there = match &answer {
-            Answer::Done(response) => read_results(response).first().map(|(value, _)| value.is_some()),
+            Answer::Done(response) => {
+                read_results(response).first().map(|(value, _)| value.is_some())
+            }
             _ => None,
         };
         self.round.recorder.complete(ticket, end(answer, |_| json!(there)));

@@ -44,7 +44,8 @@ async fn run(round: Arc<Round>, number: usize) -> Result<()> {
             if let Some(token) = token {
                 for count in 0..random.random_range(1..6) {
                     // Sometimes longer than the lease's time to live.
-                    let pause = if random.random_bool(0.1) { 3000 } else { random.random_range(0..300) };
+                    let pause =
+                        if random.random_bool(0.1) { 3000 } else { random.random_range(0..300) };
                     client.round.pause(Duration::from_millis(pause)).await;
                     client.write(random.random_range(0..masters), token, count).await;
                 }
@@ -71,7 +72,13 @@ struct Client {
 
 impl Client {
     /// Runs a transaction that is conditional on the lock, and returns its revision when the condition held.
-    async fn fenced(&mut self, f: &'static str, input: Value, master: usize, txn: TxnRequest) -> Option<i64> {
+    async fn fenced(
+        &mut self,
+        f: &'static str,
+        input: Value,
+        master: usize,
+        txn: TxnRequest,
+    ) -> Option<i64> {
         let process = self.round.recorder.process();
         let call = Call { process, workload: "lock", f, key: LOCK.to_owned(), input, master };
         let ticket = self.round.recorder.invoke(call);
@@ -109,8 +116,11 @@ impl Client {
     }
 
     async fn release(&mut self, master: usize, token: i64) {
-        let txn =
-            TxnRequest { compare: vec![created_at(LOCK, token)], success: vec![delete(LOCK)], failure: Vec::new() };
+        let txn = TxnRequest {
+            compare: vec![created_at(LOCK, token)],
+            success: vec![delete(LOCK)],
+            failure: Vec::new(),
+        };
         self.fenced("release", json!(token), master, txn).await;
     }
 }

@@ -26,9 +26,22 @@ pub static WORKLOAD: Workload = Workload {
 
 async fn watch_nodes(round: Arc<Round>) -> Result<()> {
     let process = round.recorder.process();
-    let call = Call { process, workload: NAME, f: NAME, key: String::new(), input: Value::Null, master: 0 };
+    let call = Call {
+        process,
+        workload: NAME,
+        f: NAME,
+        key: String::new(),
+        input: Value::Null,
+        master: 0,
+    };
     let ticket = round.recorder.invoke(call);
-    let nodes = watcher::watch_all(&round, "nodes' watcher", "/api/v1/nodes?allowWatchBookmarks=false", seen).await;
+    let nodes = watcher::watch_all(
+        &round,
+        "nodes' watcher",
+        "/api/v1/nodes?allowWatchBookmarks=false",
+        seen,
+    )
+    .await;
     round.recorder.complete(ticket, End::Ok(json!({"nodes": nodes})));
     Ok(())
 }
@@ -37,8 +50,12 @@ async fn watch_nodes(round: Arc<Round>) -> Result<()> {
 fn seen(revision: u64, event: &Value) -> Value {
     let object = &event["object"];
     let conditions = object["status"]["conditions"].as_array().into_iter().flatten();
-    let ready = conditions.filter(|c| c["type"] == "Ready").find_map(|c| c["status"].as_str()).unwrap_or_default();
+    let ready = conditions
+        .filter(|c| c["type"] == "Ready")
+        .find_map(|c| c["status"].as_str())
+        .unwrap_or_default();
     let taints = object["spec"]["taints"].as_array().into_iter().flatten();
-    let evicting: Vec<&Value> = taints.filter(|t| t["effect"] == "NoExecute").map(|t| &t["key"]).collect();
+    let evicting: Vec<&Value> =
+        taints.filter(|t| t["effect"] == "NoExecute").map(|t| &t["key"]).collect();
     json!([revision, object["metadata"]["name"], ready, evicting])
 }

@@ -101,9 +101,22 @@ impl ObjectClient {
         self.random.random_range(0..self.round.cluster.masters())
     }
 
-    async fn call(&mut self, f: &'static str, key: &str, input: Value, request: Request) -> Option<Seen> {
+    async fn call(
+        &mut self,
+        f: &'static str,
+        key: &str,
+        input: Value,
+        request: Request,
+    ) -> Option<Seen> {
         let master = self.master();
-        let call = Call { process: self.process, workload: self.workload, f, key: key.to_owned(), input, master };
+        let call = Call {
+            process: self.process,
+            workload: self.workload,
+            f,
+            key: key.to_owned(),
+            input,
+            master,
+        };
         let ticket = self.round.recorder.invoke(call);
         let path = path(key);
         let answer = match &request {
@@ -125,7 +138,10 @@ impl ObjectClient {
         let seen = seen.map(|(value, revision)| Seen { value, revision });
         match seen {
             Some(seen) => {
-                let before = self.seen.insert(key.to_owned(), seen).filter(|before| before.revision != seen.revision);
+                let before = self
+                    .seen
+                    .insert(key.to_owned(), seen)
+                    .filter(|before| before.revision != seen.revision);
                 self.before.extend(before.map(|before| (key.to_owned(), before)));
             }
             // Half of the time the client keeps its old knowledge: stale preconditions have to be refused.
@@ -183,7 +199,9 @@ impl ObjectClient {
     /// the answer has to be linearizable.
     pub(super) async fn keep(&mut self, key: &str) {
         let before = self.before.get(key).filter(|_| self.random.random_bool(0.5));
-        let Some(seen) = before.or(self.seen.get(key)).copied() else { return self.read(key).await };
+        let Some(seen) = before.or(self.seen.get(key)).copied() else {
+            return self.read(key).await;
+        };
         self.keep_version(key, seen).await;
     }
 

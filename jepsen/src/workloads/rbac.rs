@@ -23,7 +23,8 @@ pub static WORKLOAD: Workload = Workload {
 
 async fn run(round: Arc<Round>, number: usize) -> anyhow::Result<()> {
     let mut client = Toggle::new(&round, "rbac", number);
-    let bindings = format!("/apis/rbac.authorization.k8s.io/v1/namespaces/{NAMESPACE}/rolebindings");
+    let bindings =
+        format!("/apis/rbac.authorization.k8s.io/v1/namespaces/{NAMESPACE}/rolebindings");
     let guarded = format!("/api/v1/namespaces/{NAMESPACE}");
     for count in (0u64..).take_while(|_| !round.is_over()) {
         let user = format!("user-{number}-{count}");
@@ -36,7 +37,8 @@ async fn run(round: Arc<Round>, number: usize) -> anyhow::Result<()> {
         if client.end(ticket, answer) {
             client.probe(&user, Some(&user), &guarded).await;
             let (ticket, master) = client.begin("close", &user);
-            let answer = client.admin.delete(master, &format!("{bindings}/{user}"), &Value::Null).await;
+            let answer =
+                client.admin.delete(master, &format!("{bindings}/{user}"), &Value::Null).await;
             client.end(ticket, answer);
             client.probe(&user, Some(&user), &guarded).await;
         }

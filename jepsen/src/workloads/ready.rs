@@ -23,7 +23,9 @@ pub static WORKLOAD: Workload = Workload {
     nodes: 0,
     uses_etcd: false,
     run: |round, _| {
-        join_all((0..round.cluster.masters()).map(|master| probe(round.clone(), master))).map(|_| Ok(())).boxed()
+        join_all((0..round.cluster.masters()).map(|master| probe(round.clone(), master)))
+            .map(|_| Ok(()))
+            .boxed()
     },
     finish: None,
 };
@@ -32,8 +34,16 @@ async fn probe(round: Arc<Round>, master: usize) {
     let mut session = Session::new(round.clone());
     let process = round.recorder.process();
     while !round.is_over() {
-        let is_ready = round.cluster.status(master).await.is_ok_and(|status| status["ready"] == true);
-        let call = Call { process, workload: "ready", f: "read", key: String::new(), input: is_ready.into(), master };
+        let is_ready =
+            round.cluster.status(master).await.is_ok_and(|status| status["ready"] == true);
+        let call = Call {
+            process,
+            workload: "ready",
+            f: "read",
+            key: String::new(),
+            input: is_ready.into(),
+            master,
+        };
         let ticket = round.recorder.invoke(call);
         let answer = session.get(master, &format!("/api/v1/namespaces/{NAMESPACE}")).await;
         round.recorder.complete(ticket, answer.end_of_read(|_| Value::Null));

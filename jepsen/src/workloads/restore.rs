@@ -42,12 +42,21 @@ pub static WORKLOAD: Workload = Workload {
 /// The uid and the data of each Secret of a list. A restore changes the revisions.
 fn content(list: &Value) -> Value {
     let items = list["items"].as_array().into_iter().flatten();
-    let named = items.filter_map(|it| Some((it["metadata"]["name"].as_str()?, [&it["metadata"]["uid"], &it["data"]])));
+    let named = items.filter_map(|it| {
+        Some((it["metadata"]["name"].as_str()?, [&it["metadata"]["uid"], &it["data"]]))
+    });
     json!(named.filter(|(name, _)| name.starts_with("restore-")).collect::<BTreeMap<_, _>>())
 }
 
 fn call(round: &Round, f: &'static str, master: usize, input: Value) -> Call {
-    Call { process: round.recorder.process(), workload: "restore", f, key: String::new(), input, master }
+    Call {
+        process: round.recorder.process(),
+        workload: "restore",
+        f,
+        key: String::new(),
+        input,
+        master,
+    }
 }
 
 async fn run(round: Arc<Round>) -> Result<()> {
@@ -66,7 +75,8 @@ async fn run(round: Arc<Round>) -> Result<()> {
         };
         let ticket = round.recorder.invoke(call(&round, "list", master, Value::Null));
         let answer = session.get(master, SECRETS).await;
-        let end = answer.end_of_read(|list| json!({"position": revision(&list), "content": content(&list)}));
+        let end = answer
+            .end_of_read(|list| json!({"position": revision(&list), "content": content(&list)}));
         round.recorder.complete(ticket, end);
         let pause = random.random_range(0..80);
         round.pause(Duration::from_millis(pause)).await;
@@ -85,7 +95,10 @@ async fn finish(round: Arc<Round>) -> Result<()> {
     }
     let mut session = Session::new(round.clone());
     let last = session.post(0, SECRETS, &json!({"metadata": {"name": "last"}})).await;
-    anyhow::ensure!(!matches!(last, Answer::Refused { .. }), "the write before the restores was refused: {last:?}");
+    anyhow::ensure!(
+        !matches!(last, Answer::Refused { .. }),
+        "the write before the restores was refused: {last:?}"
+    );
     let Answer::Done(last) = last else { return Ok(()) };
     let written = Instant::now();
     let mut tick = tokio::time::interval(Duration::from_millis(100));
@@ -99,10 +112,17 @@ async fn finish(round: Arc<Round>) -> Result<()> {
     for (number, list) in chosen.into_iter().enumerate() {
         let seen = list.result().context("a list without a result")?;
         if number % 2 == 0 {
-            restore(&round, "at-revision", seen["position"].clone(), Some(seen["position"].to_string())).await;
+            restore(
+                &round,
+                "at-revision",
+                seen["position"].clone(),
+                Some(seen["position"].to_string()),
+            )
+            .await;
         } else {
             let time = jiff::Timestamp::now() - (round.recorder.now() - list.invoked);
-            restore(&round, "at-time", json!(list.invoked.as_secs_f64()), Some(time.to_string())).await;
+            restore(&round, "at-time", json!(list.invoked.as_secs_f64()), Some(time.to_string()))
+                .await;
         }
     }
     restore(&round, "uncovered", json!(UNCOVERED), Some(UNCOVERED.to_string())).await;
@@ -112,8 +132,14 @@ async fn finish(round: Arc<Round>) -> Result<()> {
 
 /// By the names of segments: `TIMELINE-REVISION-TIME-AFTER.changes`.
 fn backed_up_revision(round: &Round) -> Option<u64> {
-    let files = std::fs::read_dir(round.cluster.folder().join("backups/continuous/changes")).ok()?.flatten();
-    files.filter_map(|it| it.file_name().to_str()?.strip_suffix(".changes")?.rsplit('-').nth(2)?.parse().ok()).max()
+    let files = std::fs::read_dir(round.cluster.folder().join("backups/continuous/changes"))
+        .ok()?
+        .flatten();
+    files
+        .filter_map(|it| {
+            it.file_name().to_str()?.strip_suffix(".changes")?.rsplit('-').nth(2)?.parse().ok()
+        })
+        .max()
 }
 
 async fn restore(round: &Round, f: &'static str, input: Value, at: Option<String>) {
@@ -132,11 +158,13 @@ async fn restore(round: &Round, f: &'static str, input: Value, at: Option<String
                 let mut output = command.output()?;
 
                 // Faults leave gaps. The client follows the refusal's advice, and the checker decides whether a gap is justified.
-                let was_refused = !output.status.success() && str::from_utf8(&output.stderr)?.contains("--nearest");
+                let was_refused = !output.status.success()
+                    && str::from_utf8(&output.stderr)?.contains("--nearest");
                 if was_refused {
                     output = command.arg("--nearest").output()?;
                 }
-                summary = serde_json::from_slice(&output.stdout).context(String::from_utf8(output.stderr)?)?;
+                summary = serde_json::from_slice(&output.stdout)
+                    .context(String::from_utf8(output.stderr)?)?;
                 summary["refused"] = was_refused.into();
                 Ok(())
             })?;
@@ -148,6 +176,9 @@ async fn restore(round: &Round, f: &'static str, input: Value, at: Option<String
             json!({"position": summary["fromRevision"], "refused": summary["refused"], "content": content(&list)}),
         )
     };
-    let restored = tokio::time::timeout(COMMAND_LIMIT, restoring).await.map_err(Into::into).flatten();
-    round.recorder.complete(ticket, restored.map_or_else(|why| End::Fail(format!("{why:#}")), End::Ok));
+    let restored =
+        tokio::time::timeout(COMMAND_LIMIT, restoring).await.map_err(Into::into).flatten();
+    round
+        .recorder
+        .complete(ticket, restored.map_or_else(|why| End::Fail(format!("{why:#}")), End::Ok));
 }

@@ -38,7 +38,15 @@ async fn run(round: Arc<Round>, number: usize) -> anyhow::Result<()> {
         let set = format!("set-{}", round.recorder.now().as_millis() / GENERATION.as_millis());
         let master = random.random_range(0..round.cluster.masters());
         let certain = if random.random_range(0..100) < 92 {
-            add(&round, &mut session, process, &set, (number as u64 + 1) * 1_000_000 + count, master).await
+            add(
+                &round,
+                &mut session,
+                process,
+                &set,
+                (number as u64 + 1) * 1_000_000 + count,
+                master,
+            )
+            .await
         } else {
             let page = [None, Some(20)][random.random_range(0..2)];
             read(&round, &mut session, process, &set, page, master).await
@@ -67,15 +75,30 @@ async fn finish(round: Arc<Round>, number: usize) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn add(round: &Round, session: &mut Session, process: u64, set: &str, member: u64, master: usize) -> bool {
-    let call = Call { process, workload: "set", f: "add", key: set.to_owned(), input: json!(member), master };
+async fn add(
+    round: &Round,
+    session: &mut Session,
+    process: u64,
+    set: &str,
+    member: u64,
+    master: usize,
+) -> bool {
+    let call = Call {
+        process,
+        workload: "set",
+        f: "add",
+        key: set.to_owned(),
+        input: json!(member),
+        master,
+    };
     let object = json!({
         "apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"name": format!("{set}-{member}"), "labels": {"set": set}}, "data": {"v": member.to_string()},
     });
     let ticket = round.recorder.invoke(call);
     let answer = session.post(master, &collection(), &object).await;
-    let end = answer.end_of_write(|body| json!({"revision": holds(&body).map(|(_, revision)| revision)}));
+    let end =
+        answer.end_of_write(|body| json!({"revision": holds(&body).map(|(_, revision)| revision)}));
     let certain = !matches!(end, End::Info(_));
     round.recorder.complete(ticket, end);
     certain
@@ -90,8 +113,14 @@ async fn read(
     master: usize,
 ) -> bool {
     let input = json!({"page": page});
-    let ticket =
-        round.recorder.invoke(Call { process, workload: "set", f: "read", key: set.to_owned(), input, master });
+    let ticket = round.recorder.invoke(Call {
+        process,
+        workload: "set",
+        f: "read",
+        key: set.to_owned(),
+        input,
+        master,
+    });
     let mut members = Vec::new();
     let mut token = String::new();
     let end = loop {
@@ -101,10 +130,14 @@ async fn read(
         }
         let answer = session.get(master, &path).await;
         let Answer::Done(body) = answer else { break answer.end_of_read(|_| Value::Null) };
-        members.extend(body["items"].as_array().into_iter().flatten().filter_map(holds).map(|(v, _)| v));
+        members.extend(
+            body["items"].as_array().into_iter().flatten().filter_map(holds).map(|(v, _)| v),
+        );
         body["metadata"]["continue"].as_str().unwrap_or_default().clone_into(&mut token);
         if token.is_empty() {
-            let revision = body["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse::<u64>().ok());
+            let revision = body["metadata"]["resourceVersion"]
+                .as_str()
+                .and_then(|text| text.parse::<u64>().ok());
             break End::Ok(json!({"members": members, "revision": revision}));
         }
     };

@@ -58,7 +58,20 @@ impl Toggle {
     }
 }
 
-fn invoke(round: &Round, workload: &'static str, f: &'static str, key: &str, master: usize) -> Ticket {
+fn invoke(
+    round: &Round,
+    workload: &'static str,
+    f: &'static str,
+    key: &str,
+    master: usize,
+) -> Ticket {
     let process = round.recorder.process();
-    round.recorder.invoke(Call { process, workload, f, key: key.to_owned(), input: Value::Null, master })
+    round.recorder.invoke(Call {
+        process,
+        workload,
+        f,
+        key: key.to_owned(),
+        input: Value::Null,
+        master,
+    })
 }

@@ -59,13 +59,20 @@ async fn run(round: Arc<Round>) -> anyhow::Result<()> {
         // A write without an answer may still come: the namespace is given up.
         if let Some((deleted, before)) = client.fill_and_delete().await {
             let (process, input) = (round.recorder.process(), json!({"before": before}));
-            let call = Call { process, workload: "undo", f: "undo", key: deleted, input, master: 0 };
+            let call =
+                Call { process, workload: "undo", f: "undo", key: deleted, input, master: 0 };
             let ticket = round.recorder.invoke(call);
-            let end = client.undo(&before).await.unwrap_or_else(|| End::Info("no outcome to judge".to_owned()));
+            let end = client
+                .undo(&before)
+                .await
+                .unwrap_or_else(|| End::Info("no outcome to judge".to_owned()));
             round.recorder.complete(ticket, end);
         }
         let master = client.master();
-        client.session.delete(master, &format!("/api/v1/namespaces/{}", client.namespace), &Value::Null).await;
+        client
+            .session
+            .delete(master, &format!("/api/v1/namespaces/{}", client.namespace), &Value::Null)
+            .await;
         round.pause(PAUSE).await;
     }
     Ok(())
@@ -81,7 +88,11 @@ impl Client {
     }
 
     fn collection(&self, (version, plural, _): (&str, &str, &str)) -> String {
-        format!("/{}/{version}/namespaces/{}/{plural}", if version == "v1" { "api" } else { "apis" }, self.namespace)
+        format!(
+            "/{}/{version}/namespaces/{}/{plural}",
+            if version == "v1" { "api" } else { "apis" },
+            self.namespace
+        )
     }
 
     /// Pauses before another attempt; `None` when the round is over.
@@ -92,23 +103,30 @@ impl Client {
 
     /// Returns the path of what was deleted, and what the namespace had before.
     async fn fill_and_delete(&mut self) -> Option<(String, Value)> {
-        let (master, mut paths) = (self.master(), vec![format!("/api/v1/namespaces/{}", self.namespace)]);
-        done(self.session.post(master, "/api/v1/namespaces", &json!({"metadata": {"name": self.namespace}})).await)?;
+        let (master, mut paths) =
+            (self.master(), vec![format!("/api/v1/namespaces/{}", self.namespace)]);
+        done(
+            self.session
+                .post(master, "/api/v1/namespaces", &json!({"metadata": {"name": self.namespace}}))
+                .await,
+        )?;
         let (mut references, mut count) = (Vec::<Value>::new(), OBJECTS);
         for number in 0..OBJECTS {
             let resource @ (version, _, kind) = RESOURCES[self.random.random_range(0..3)];
             let (name, labels) = (format!("o{number}"), json!({"undo": number.to_string()}));
             let mut object = json!({"data": {"k": format!("AAA{number}")}});
             if kind == "Deployment" {
-                let template =
-                    json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "a"}]}});
+                let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "a"}]}});
                 object = json!({"spec": {"replicas": 0, "selector": {"matchLabels": labels}, "template": template}});
                 count += 1;
             }
-            let owners: Vec<&Value> = references.iter().filter(|_| self.random.random_bool(0.4)).collect();
+            let owners: Vec<&Value> =
+                references.iter().filter(|_| self.random.random_bool(0.4)).collect();
             object["metadata"] = json!({"name": name, "labels": labels, "ownerReferences": owners});
             let collection = self.collection(resource);
-            let uid = done(self.session.post(master, &collection, &object).await)?["metadata"]["uid"].take();
+            let uid =
+                done(self.session.post(master, &collection, &object).await)?["metadata"]["uid"]
+                    .take();
             references.push(
                 json!({"apiVersion": version, "kind": kind, "name": name, "uid": uid, "blockOwnerDeletion": true}),
             );
@@ -120,9 +138,11 @@ impl Client {
             before = self.contents().await?;
         }
         let index = self.random.random_range(0..paths.len());
-        let policy =
-            ["Background", "Foreground", "Orphan"][if index == 0 { 0 } else { self.random.random_range(0..3) }];
-        done(self.session.delete(master, &paths[index], &json!({"propagationPolicy": policy})).await)?;
+        let policy = ["Background", "Foreground", "Orphan"]
+            [if index == 0 { 0 } else { self.random.random_range(0..3) }];
+        done(
+            self.session.delete(master, &paths[index], &json!({"propagationPolicy": policy})).await,
+        )?;
         Some((paths.swap_remove(index), before))
     }
 
@@ -130,7 +150,9 @@ impl Client {
     async fn changes(&mut self) -> Option<Vec<Value>> {
         loop {
             let (master, query) = (self.master(), format!("namespace={}", self.namespace));
-            if let Some(Value::Array(items)) = done(changes(&mut self.session, master, &query).await) {
+            if let Some(Value::Array(items)) =
+                done(changes(&mut self.session, master, &query).await)
+            {
                 return Some(items);
             }
             self.pause().await?;
@@ -139,13 +161,20 @@ impl Client {
 
     /// Undoes the first deletion in the namespace, and returns what that has then.
     async fn undo(&mut self, before: &Value) -> Option<End> {
-        let is_deletion =
-            |it: &Value| it["object"].is_null() || it["object"]["metadata"]["deletionTimestamp"].is_string();
+        let is_deletion = |it: &Value| {
+            it["object"].is_null() || it["object"]["metadata"]["deletionTimestamp"].is_string()
+        };
         let deletion = self.changes().await?.into_iter().find(is_deletion)?;
         let (revision, mut attempts) = (deletion["revision"].as_str()?, 1);
         loop {
             let master = self.master();
-            if self.round.cluster.undo(master, &self.namespace, revision, COMMAND_LIMIT).await.is_ok() {
+            if self
+                .round
+                .cluster
+                .undo(master, &self.namespace, revision, COMMAND_LIMIT)
+                .await
+                .is_ok()
+            {
                 break;
             }
             self.pause().await?;
@@ -159,7 +188,8 @@ impl Client {
         let mut calm_since = None;
         loop {
             let now = self.round.recorder.now();
-            let is_last = self.round.is_over() && now > *calm_since.get_or_insert(now) + SETTLING_LIMIT;
+            let is_last =
+                self.round.is_over() && now > *calm_since.get_or_insert(now) + SETTLING_LIMIT;
             let after = self.contents().await;
             if is_last || after.as_ref() == Some(before) {
                 return Some(End::Ok(json!({"after": after?, "attempts": attempts})));
@@ -183,8 +213,9 @@ impl Client {
             .collect();
         let describe = |object: &Value| {
             let owners = object["metadata"]["ownerReferences"].as_array().into_iter().flatten();
-            let mut owners: Vec<&str> =
-                owners.map(|owner| names.get(&text(&owner["uid"])).map_or("(gone)", String::as_str)).collect();
+            let mut owners: Vec<&str> = owners
+                .map(|owner| names.get(&text(&owner["uid"])).map_or("(gone)", String::as_str))
+                .collect();
             owners.sort_unstable();
             (
                 text(&object["metadata"]["name"]),

@@ -29,7 +29,10 @@ pub static WORKLOAD: Workload = Workload {
     nodes: 0,
     uses_etcd: false,
     run: |round, number| {
-        async move { if number < WRITERS { write(round, number).await } else { follow(round, number).await } }.boxed()
+        async move {
+            if number < WRITERS { write(round, number).await } else { follow(round, number).await }
+        }
+        .boxed()
     },
     finish: Some(|round, number| finish(round, number).boxed()),
 };
@@ -53,7 +56,8 @@ async fn write(round: Arc<Round>, number: usize) -> anyhow::Result<()> {
         });
         let path = format!("{}/{key}", collection());
         let f = ["create", "write", "write", "delete"][random.random_range(0..4)];
-        let call = Call { process, workload: "watch", f, key: key.clone(), input: json!(value), master };
+        let call =
+            Call { process, workload: "watch", f, key: key.clone(), input: json!(value), master };
         let ticket = round.recorder.invoke(call);
         let answer = match f {
             "create" => session.post(master, &collection(), &object).await,
@@ -118,14 +122,16 @@ async fn finish(round: Arc<Round>, number: usize) -> anyhow::Result<()> {
     }
     let ops = round.recorder.ops();
     let changes = ops.iter().filter(|op| op.workload == "watch" && op.f != "watch");
-    let mut revisions: Vec<u64> = changes.filter_map(|op| op.result()?["revision"].as_u64()).collect();
+    let mut revisions: Vec<u64> =
+        changes.filter_map(|op| op.result()?["revision"].as_u64()).collect();
     revisions.sort_unstable();
     let Some(until) = revisions.last().copied() else { return Ok(()) };
     let patience = round.limit(Duration::from_secs(10));
     let mut session = Session::new(round.clone());
     let mut first = 0;
     while let Some(from) = revisions.get(first).copied() {
-        match stream(&round, &mut session, 100 + number, number, from, patience, Some(until)).await {
+        match stream(&round, &mut session, 100 + number, number, from, patience, Some(until)).await
+        {
             // Compacted revisions cannot be watched: begin half as far back.
             Streamed::TooOld => first += (revisions.len() - first).div_ceil(2),
             Streamed::To(_) | Streamed::Refused => break,
@@ -163,7 +169,8 @@ async fn stream(
         master,
     };
     let ticket = round.recorder.invoke(call);
-    let mut record = StreamRecord { events: Vec::new(), bookmarks: Vec::new(), last: from, too_old: false };
+    let mut record =
+        StreamRecord { events: Vec::new(), bookmarks: Vec::new(), last: from, too_old: false };
     let watching = record.watch(session, master, from, until);
     let end = match tokio::time::timeout(patience, watching).await {
         Err(_) => "broken off".to_owned(),
@@ -172,7 +179,11 @@ async fn stream(
             session.disconnect(master);
             let begun = !record.events.is_empty() || !record.bookmarks.is_empty();
             let streamed = if begun { Streamed::To(record.last) } else { Streamed::Refused };
-            let end = if begun { record.end("the connection broke") } else { End::Fail(format!("{error:#}")) };
+            let end = if begun {
+                record.end("the connection broke")
+            } else {
+                End::Fail(format!("{error:#}"))
+            };
             round.recorder.complete(ticket, end);
             return streamed;
         }
@@ -200,7 +211,10 @@ impl StreamRecord {
         from: u64,
         until: Option<u64>,
     ) -> anyhow::Result<&'static str> {
-        let path = format!("{}?watch=true&allowWatchBookmarks=true&{SELECTOR}&resourceVersion={from}", collection());
+        let path = format!(
+            "{}?watch=true&allowWatchBookmarks=true&{SELECTOR}&resourceVersion={from}",
+            collection()
+        );
         let mut watch = session.connection(master).await?.watch(&path).await?;
         while until.is_none_or(|until| self.last < until) {
             let Some(event) = watch.next().await? else { return Ok("the server ended it") };
@@ -210,7 +224,9 @@ impl StreamRecord {
                 self.too_old = object["code"] == 410;
                 return Ok("refused");
             }
-            let revision = object["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse::<u64>().ok());
+            let revision = object["metadata"]["resourceVersion"]
+                .as_str()
+                .and_then(|text| text.parse::<u64>().ok());
             let revision = revision.unwrap_or(0);
             if kind == "BOOKMARK" {
                 self.bookmarks.push(json!([self.events.len(), revision]));

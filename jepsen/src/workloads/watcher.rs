@@ -43,7 +43,9 @@ async fn watch(
         let mut watch = session.connection(master).await?.watch(&path).await?;
         while let Some(event) = watch.next().await? {
             let object = &event["object"];
-            let Some(revision) = object["metadata"]["resourceVersion"].as_str().and_then(|t| t.parse().ok()) else {
+            let Some(revision) =
+                object["metadata"]["resourceVersion"].as_str().and_then(|t| t.parse().ok())
+            else {
                 break;
             };
             from = revision;

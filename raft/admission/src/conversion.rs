@@ -204,9 +204,12 @@ impl Origin {
 
     /// Whether the files may leave `member/`, given the cluster's members if they are known. A move needs them until all have converted.
     pub fn may_set_aside(&self, members: &[ListedMember]) -> bool {
-        let is_awaited = |member: &ListedMember| member.unstarted_id.is_some_and(|id| self.members.contains_key(&id));
+        let is_awaited = |member: &ListedMember| {
+            member.unstarted_id.is_some_and(|id| self.members.contains_key(&id))
+        };
         let all_have_converted = !members.is_empty() && !members.iter().any(is_awaited);
-        self.stage == Stage::Superseded && (self.snapshot.is_some() || self.members.len() == 1 || all_have_converted)
+        self.stage == Stage::Superseded
+            && (self.snapshot.is_some() || self.members.len() == 1 || all_have_converted)
     }
 
     fn cluster_prefix(&self) -> String {
@@ -218,18 +221,26 @@ impl Origin {
     }
 
     fn others(&self) -> impl Iterator<Item = (u64, &String)> {
-        self.members.iter().map(|(id, address)| (*id, address)).filter(|(id, _)| *id != self.member_id)
+        self.members
+            .iter()
+            .map(|(id, address)| (*id, address))
+            .filter(|(id, _)| *id != self.member_id)
     }
 
     /// The answer of a member that has data of the same etcd cluster, and from the same snapshot if any.
     fn sibling<'a>(&self, id: u64, answers: &'a Answers) -> Option<(&'a PeerState, &'a Self)> {
         let peer = answers.get(self.members.get(&id)?)?.as_ref().ok()?;
         let other = peer.origin.as_ref()?;
-        (other.member_id == id && other.cluster_id == self.cluster_id && other.snapshot == self.snapshot)
+        (other.member_id == id
+            && other.cluster_id == self.cluster_id
+            && other.snapshot == self.snapshot)
             .then_some((peer, other))
     }
 
-    fn siblings<'a>(&self, answers: &'a Answers) -> impl Iterator<Item = (&'a PeerState, &'a Self)> {
+    fn siblings<'a>(
+        &self,
+        answers: &'a Answers,
+    ) -> impl Iterator<Item = (&'a PeerState, &'a Self)> {
         self.others().filter_map(|(id, _)| self.sibling(id, answers))
     }
 }
@@ -259,7 +270,8 @@ pub fn decide(flags: &InitialFlags, directory: &Directory, answers: &Answers) ->
             }
         }
         (Some(store), Some(origin))
-            if origin.stage == Stage::Recorded && origin.replaces.as_ref() == Some(&store.cluster) =>
+            if origin.stage == Stage::Recorded
+                && origin.replaces.as_ref() == Some(&store.cluster) =>
         {
             restore(origin, answers)
         }
@@ -283,7 +295,8 @@ fn rejoin(flags: &InitialFlags, directory: &Directory, answers: &Answers) -> Dec
     if peers.is_empty() {
         return Decision::Refuse(Refusal::StoreLost);
     }
-    join(flags, &peers, answers, |peer| peer.is_ready).unwrap_or(Decision::Wait(Wait::Quorum(peers)))
+    join(flags, &peers, answers, |peer| peer.is_ready)
+        .unwrap_or(Decision::Wait(Wait::Quorum(peers)))
 }
 
 fn have_answered(peers: &[String], answers: &Answers) -> bool {
@@ -303,14 +316,28 @@ fn open_or_replace(flags: &InitialFlags, store: &StoreId, answers: &Answers) -> 
 }
 
 /// `None` if no peer that `counts` has a cluster.
-fn join(flags: &InitialFlags, peers: &[String], answers: &Answers, counts: fn(&PeerState) -> bool) -> Option<Decision> {
-    let mut running = answers.values().flatten().filter(|peer| !peer.members.is_empty() && counts(peer)).peekable();
+fn join(
+    flags: &InitialFlags,
+    peers: &[String],
+    answers: &Answers,
+    counts: fn(&PeerState) -> bool,
+) -> Option<Decision> {
+    let mut running = answers
+        .values()
+        .flatten()
+        .filter(|peer| !peer.members.is_empty() && counts(peer))
+        .peekable();
     running.peek()?;
-    Some(match running.find(|peer| peer.members.iter().any(|member| member.address == flags.address)) {
-        Some(peer) => Decision::Join(peer.cluster.clone()?),
-        None if have_answered(peers, answers) => Decision::Refuse(Refusal::NotAdded(flags.address.clone())),
-        None => Decision::Unknown,
-    })
+    Some(
+        match running.find(|peer| peer.members.iter().any(|member| member.address == flags.address))
+        {
+            Some(peer) => Decision::Join(peer.cluster.clone()?),
+            None if have_answered(peers, answers) => {
+                Decision::Refuse(Refusal::NotAdded(flags.address.clone()))
+            }
+            None => Decision::Unknown,
+        },
+    )
 }
 
 fn join_or_found(flags: &InitialFlags, answers: &Answers) -> Decision {
@@ -325,7 +352,9 @@ fn join_or_found(flags: &InitialFlags, answers: &Answers) -> Decision {
         let why = match answers.get(address) {
             None => return Decision::Unknown,
             Some(Err(why)) => why,
-            Some(Ok(peer)) if peer.origin.is_some() => "it has etcd's data, and this member has none",
+            Some(Ok(peer)) if peer.origin.is_some() => {
+                "it has etcd's data, and this member has none"
+            }
             Some(Ok(_)) if flags.new_cluster.is_none() => "its cluster has not started",
             Some(Ok(peer)) if peer.cluster.is_some() && peer.cluster != flags.new_cluster => {
                 "it has another --initial-cluster or token"
@@ -343,7 +372,8 @@ fn move_in(flags: &InitialFlags, own: &Origin, answers: &Answers) -> Decision {
         return Decision::Unknown;
     }
     let convert = |plan: Plan| {
-        let from = own.others().find(|(id, _)| *id == plan.source.0).map(|(_, address)| address.clone());
+        let from =
+            own.others().find(|(id, _)| *id == plan.source.0).map(|(_, address)| address.clone());
         Decision::Convert { plan, from }
     };
 
@@ -351,7 +381,8 @@ fn move_in(flags: &InitialFlags, own: &Origin, answers: &Answers) -> Decision {
     let mut all: Vec<&Origin> = own.siblings(answers).map(|(_, other)| other).collect();
     all.push(own);
     for plan in all.iter().filter_map(|origin| origin.plan.as_ref()) {
-        let has_source = all.iter().any(|origin| origin.key() == plan.source && origin.stage < Stage::SetAside);
+        let has_source =
+            all.iter().any(|origin| origin.key() == plan.source && origin.stage < Stage::SetAside);
         if has_source && plan.founders.get(&own.member_id) == Some(&own.nonce) {
             return convert(plan.clone());
         }
@@ -381,9 +412,16 @@ fn move_in(flags: &InitialFlags, own: &Origin, answers: &Answers) -> Decision {
     }
 
     // Raft's rule for elections: the log that ends highest has every committed entry.
-    let best = all.iter().copied().max_by_key(|origin| (origin.last, origin.applied, origin.member_id)).unwrap_or(own);
+    let best = all
+        .iter()
+        .copied()
+        .max_by_key(|origin| (origin.last, origin.applied, origin.member_id))
+        .unwrap_or(own);
     let end = best.last.1.max(best.applied);
-    if all.iter().any(|origin| !origin.members.keys().eq(best.members.keys()) || origin.applied > end) {
+    if all
+        .iter()
+        .any(|origin| !origin.members.keys().eq(best.members.keys()) || origin.applied > end)
+    {
         return Decision::Refuse(Refusal::Disagreement);
     }
     convert(Plan { source: best.key(), founders: all.into_iter().map(Origin::key).collect() })
@@ -409,18 +447,27 @@ fn restore(own: &Origin, answers: &Answers) -> Decision {
     let undecided: Vec<&Origin> =
         own.siblings(answers).map(|(_, other)| other).filter(is_undecided).chain([own]).collect();
     let is_majority = |count: usize| count > own.members.len() / 2;
-    let candidates = || undecided.iter().filter(|origin| origin.vote == Some(origin.key())).map(|origin| origin.key());
+    let candidates = || {
+        undecided
+            .iter()
+            .filter(|origin| origin.vote == Some(origin.key()))
+            .map(|origin| origin.key())
+    };
 
     // A vote binds until its candidate has withdrawn: a silent one may have counted it.
     if let Some(vote) = own.vote
         && let Some((_, address)) = own.others().find(|(id, _)| *id == vote.0)
-        && (!matches!(answers.get(address), Some(Ok(_))) || candidates().any(|candidate| candidate == vote))
+        && (!matches!(answers.get(address), Some(Ok(_)))
+            || candidates().any(|candidate| candidate == vote))
     {
         return Decision::Wait(Wait::Candidate(address.clone()));
     }
     if !is_majority(undecided.len()) {
-        let lacking = own.others().filter(|(id, _)| undecided.iter().all(|origin| origin.member_id != *id));
-        return Decision::Wait(Wait::Snapshots(lacking.map(|(_, address)| address.clone()).collect()));
+        let lacking =
+            own.others().filter(|(id, _)| undecided.iter().all(|origin| origin.member_id != *id));
+        return Decision::Wait(Wait::Snapshots(
+            lacking.map(|(_, address)| address.clone()).collect(),
+        ));
     }
     let vote = candidates().min().unwrap_or(own.key());
     if own.vote != Some(vote) {

@@ -102,7 +102,8 @@ impl fmt::Display for Loss {
 
 impl<A: fmt::Display> fmt::Display for Wait<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let list = |addresses: &[A]| addresses.iter().map(A::to_string).collect::<Vec<_>>().join(", ");
+        let list =
+            |addresses: &[A]| addresses.iter().map(A::to_string).collect::<Vec<_>>().join(", ");
         match self {
             Self::Founders(silent) => write!(
                 f,
@@ -118,10 +119,18 @@ impl<A: fmt::Display> fmt::Display for Wait<A> {
                 list(members)
             ),
             Self::Callers => f.write_str("waiting a moment for a call from an existing cluster"),
-            Self::Contact(members) if members.is_empty() => f.write_str("waiting for a call from the leader"),
-            Self::Contact(members) => write!(f, "waiting for any of the masters at {}. Start them", list(members)),
+            Self::Contact(members) if members.is_empty() => {
+                f.write_str("waiting for a call from the leader")
+            }
+            Self::Contact(members) => {
+                write!(f, "waiting for any of the masters at {}. Start them", list(members))
+            }
             Self::Witnesses(silent) => {
-                write!(f, "waiting a moment for {} to confirm that this member's disk is current", list(silent))
+                write!(
+                    f,
+                    "waiting a moment for {} to confirm that this member's disk is current",
+                    list(silent)
+                )
             }
         }
     }

@@ -45,7 +45,10 @@ pub struct Admission<A> {
 impl<A: Clone + Default + Ord> Admission<A> {
     /// The admission of a process that has opened its data directory.
     pub fn new(mut settings: Settings<A>, disk: Disk) -> Self {
-        assert!(settings.founder.is_none() || settings.granted.is_none(), "a founder does not join through the API");
+        assert!(
+            settings.founder.is_none() || settings.granted.is_none(),
+            "a founder does not join through the API"
+        );
         if disk.id.is_some() {
             settings.granted = None;
         }
@@ -96,7 +99,8 @@ impl<A: Clone + Default + Ord> Admission<A> {
     /// Takes in a peer's reply. What a peer has said still counts after its process has ended.
     pub fn hear(&mut self, address: A, mut reply: Reply<A>) {
         // A stranger that follows this member's id may follow a clone of it, which must not stop the original.
-        let follows_own_id = matches!(&reply, Reply::Member(peer) if peer.vote.candidate == self.id);
+        let follows_own_id =
+            matches!(&reply, Reply::Member(peer) if peer.vote.candidate == self.id);
         if follows_own_id && self.stage == Stage::Admitted && self.callers.contains(&address) {
             reply = Reply::Absent;
         }
@@ -152,8 +156,11 @@ impl<A: Clone + Default + Ord> Admission<A> {
             Decision::Wait(_) => {}
             // Their cluster still exists. Each is asked for an id again after its next reply.
             Decision::Join(members) => {
-                self.replies
-                    .extend(members.iter().map(|address| (address.clone(), Reply::Member(Testimony::default()))));
+                self.replies.extend(
+                    members
+                        .iter()
+                        .map(|address| (address.clone(), Reply::Member(Testimony::default()))),
+                );
             }
             Decision::AskAgain(births) => {
                 self.replies.clear();
@@ -181,7 +188,10 @@ impl<A: Clone + Default + Ord> Admission<A> {
         let is_opened = matches!(self.stage, Stage::Opened(_));
         match decision {
             Decision::AskAgain(_) | Decision::Found(_) => {
-                assert!(is_opened && self.settings.founder.is_some(), "only a starting founder founds a cluster");
+                assert!(
+                    is_opened && self.settings.founder.is_some(),
+                    "only a starting founder founds a cluster"
+                );
                 assert!(!self.settings.forbids_founding, "a known cluster is not founded again");
             }
             Decision::Resume(id) => {
@@ -190,10 +200,14 @@ impl<A: Clone + Default + Ord> Admission<A> {
             Decision::Begin(_) | Decision::Join(_) | Decision::GiveUp(_) => {
                 assert!(self.needs_id(), "a member is fenced before it gives up its id");
             }
-            Decision::Admit(_) => assert!(self.is_checking(), "an old id takes part only after its check"),
+            Decision::Admit(_) => {
+                assert!(self.is_checking(), "an old id takes part only after its check")
+            }
             Decision::Leave => assert!(self.has_id(), "only a member is removed"),
             Decision::Fence(_) => assert!(is_opened || self.has_id(), "a directory is fenced once"),
-            Decision::Wait(_) => assert!(self.stage != Stage::Admitted, "an admitted member waits for nobody"),
+            Decision::Wait(_) => {
+                assert!(self.stage != Stage::Admitted, "an admitted member waits for nobody")
+            }
             Decision::Stay => {}
         }
     }
@@ -234,7 +248,10 @@ impl<A: Clone + Default + Ord> Admission<A> {
 
     /// The members that may remember more of this one than its disk has: the masters in its log or in a later one, and callers.
     pub(crate) fn witnesses<'a>(&'a self, log: &'a Log<A>) -> impl Iterator<Item = &'a A> {
-        let later = self.testimonies().filter(|(_, peer)| peer.last > log.last).flat_map(|(_, peer)| &peer.masters);
+        let later = self
+            .testimonies()
+            .filter(|(_, peer)| peer.last > log.last)
+            .flat_map(|(_, peer)| &peer.masters);
         let unknown = later.filter(|(id, _)| log.masters.iter().all(|(known, _)| known != id));
         log.masters.iter().chain(unknown).map(|(_, address)| address).chain(&self.callers)
     }

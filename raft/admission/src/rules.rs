@@ -60,7 +60,8 @@ impl<A: Clone + Default + Ord> Admission<A> {
     /// Prevents: A and B commit a write. A's log is deleted. A votes for C, which lacks the write.
     fn log_deleted(&self, _: &Log<A>) -> Ruling<A> {
         let disk = self.disk()?;
-        (disk.id.is_some() && !disk.has_vote && disk.last.entries == 0).then_some(Decision::Fence(Loss::LogDeleted))
+        (disk.id.is_some() && !disk.has_vote && disk.last.entries == 0)
+            .then_some(Decision::Fence(Loss::LogDeleted))
     }
 
     /// The member list is the one witness that outlasts a restart of all masters. A lone master may go back to any copy.
@@ -69,14 +70,16 @@ impl<A: Clone + Default + Ord> Admission<A> {
     /// elects itself, and serves without the write.
     fn behind_list(&self, _: &Log<A>) -> Ruling<A> {
         let disk = self.disk()?;
-        (disk.last.lacks(disk.listed) && !self.settings.listed.is_empty()).then_some(Decision::Fence(Loss::BehindList))
+        (disk.last.lacks(disk.listed) && !self.settings.listed.is_empty())
+            .then_some(Decision::Fence(Loss::BehindList))
     }
 
     /// Prevents: A loses `identity`, and joins another cluster. Its old entries have that cluster's terms and indexes, so
     /// Raft keeps them.
     fn foreign_log(&self, _: &Log<A>) -> Ruling<A> {
         let disk = self.disk()?;
-        (self.settings.granted.is_some() && disk.last.entries > 0).then_some(Decision::Fence(Loss::ForeignLog))
+        (self.settings.granted.is_some() && disk.last.entries > 0)
+            .then_some(Decision::Fence(Loss::ForeignLog))
     }
 
     /// A founder without entries does not know whether its founding came about.
@@ -94,7 +97,9 @@ impl<A: Clone + Default + Ord> Admission<A> {
     /// The membership need not be committed: its commit may wait for this very member.
     fn late_founder(&self, _: &Log<A>) -> Ruling<A> {
         let id = self.founder()?;
-        self.testimonies().any(|(_, peer)| self.is_founder_for(peer)).then_some(Decision::Resume(id))
+        self.testimonies()
+            .any(|(_, peer)| self.is_founder_for(peer))
+            .then_some(Decision::Resume(id))
     }
 
     fn join_cluster(&self, _: &Log<A>) -> Ruling<A> {
@@ -125,18 +130,23 @@ impl<A: Clone + Default + Ord> Admission<A> {
     /// Prevents: A founds a cluster alone, and B and C join. A is emptied while they are down. All founders are empty, so A
     /// founds a second one.
     fn cluster_exists(&self, log: &Log<A>) -> Ruling<A> {
-        let is_founder = |address: &A| self.settings.founders.iter().any(|(_, founder)| founder == address);
+        let is_founder =
+            |address: &A| self.settings.founders.iter().any(|(_, founder)| founder == address);
         let has_grown = !self.settings.listed.iter().all(is_founder) || !self.callers.is_empty();
-        let has_begun = self.replies.values().any(|reply| matches!(reply, Reply::Lost | Reply::Member(_)));
-        let exists = self.founder().is_none() || self.settings.forbids_founding || has_grown || has_begun;
-        (self.needs_id() && exists).then(|| Decision::Wait(Wait::Cluster(self.questions(log).into_iter().collect())))
+        let has_begun =
+            self.replies.values().any(|reply| matches!(reply, Reply::Lost | Reply::Member(_)));
+        let exists =
+            self.founder().is_none() || self.settings.forbids_founding || has_grown || has_begun;
+        (self.needs_id() && exists)
+            .then(|| Decision::Wait(Wait::Cluster(self.questions(log).into_iter().collect())))
     }
 
     /// Prevents: A and B are emptied while C is down. They are a majority of the founders, and found a second cluster.
     fn all_founders(&self, _: &Log<A>) -> Ruling<A> {
         self.founder()?;
         let addresses = self.settings.founders.iter().map(|(_, address)| address);
-        let silent: Vec<A> = addresses.filter(|address| self.birth_at(address).is_none()).cloned().collect();
+        let silent: Vec<A> =
+            addresses.filter(|address| self.birth_at(address).is_none()).cloned().collect();
         (!silent.is_empty()).then_some(Decision::Wait(Wait::Founders(silent)))
     }
 
@@ -157,7 +167,8 @@ impl<A: Clone + Default + Ord> Admission<A> {
     /// belong to the cluster that this one was restored from, and must not stop it.
     fn removed(&self, log: &Log<A>) -> Ruling<A> {
         let known = || log.masters.iter().map(|(_, address)| address).chain(self.configured());
-        let mut peers = self.testimonies().filter(|(address, _)| known().any(|known| known == *address));
+        let mut peers =
+            self.testimonies().filter(|(address, _)| known().any(|known| known == *address));
         let is_removed = !log.is_ready && peers.any(|(_, peer)| peer.you_were_removed);
         (self.has_id() && is_removed).then_some(Decision::Leave)
     }
@@ -166,7 +177,8 @@ impl<A: Clone + Default + Ord> Admission<A> {
     ///
     /// Prevents: A's disk is copied. A and B commit a write. The copy is put back. A votes for C, which lacks the write.
     fn lost_entries(&self, log: &Log<A>) -> Ruling<A> {
-        let mut remembered = self.testimonies().map(|(_, peer)| peer.you_stored).chain([self.stored]);
+        let mut remembered =
+            self.testimonies().map(|(_, peer)| peer.you_stored).chain([self.stored]);
         let stored = remembered.find(|stored| log.last.lacks(*stored))?;
         self.has_id().then_some(Decision::Fence(Loss::Entries { last: log.last, stored }))
     }
@@ -187,9 +199,11 @@ impl<A: Clone + Default + Ord> Admission<A> {
     /// Prevents: A's whole machine is copied while A is alone. B and C join. The copy is put back. A serves beside them for
     /// ever.
     fn lost_member(&self, log: &Log<A>) -> Ruling<A> {
-        let is_ours =
-            |peer: &Testimony<A>| self.is_founder_for(peer) || (log.lineage.is_some() && peer.lineage == log.lineage);
-        let (_, peer) = self.testimonies().find(|(_, peer)| is_ours(peer) && peer.id > log.last_id)?;
+        let is_ours = |peer: &Testimony<A>| {
+            self.is_founder_for(peer) || (log.lineage.is_some() && peer.lineage == log.lineage)
+        };
+        let (_, peer) =
+            self.testimonies().find(|(_, peer)| is_ours(peer) && peer.id > log.last_id)?;
         (log.is_ready && log.is_only_voter).then_some(Decision::Fence(Loss::Member(peer.id?)))
     }
 
@@ -208,7 +222,8 @@ impl<A: Clone + Default + Ord> Admission<A> {
         if !self.is_checking() || self.is_overdue {
             return None;
         }
-        let mut silent: Vec<A> = self.witnesses(log).filter(|peer| !self.replies.contains_key(peer)).cloned().collect();
+        let mut silent: Vec<A> =
+            self.witnesses(log).filter(|peer| !self.replies.contains_key(peer)).cloned().collect();
         silent.sort();
         silent.dedup();
         (!silent.is_empty()).then_some(Decision::Wait(Wait::Witnesses(silent)))
@@ -219,8 +234,10 @@ impl<A: Clone + Default + Ord> Admission<A> {
     /// Prevents: C leads. A's disk is copied. A elects B, and the copy is put back. A stores C's next entry, so C commits a
     /// write that B then overwrites.
     fn admit(&self, log: &Log<A>) -> Ruling<A> {
-        let votes =
-            self.testimonies().map(|(_, peer)| peer.vote).filter(|vote| vote.term > 0 && vote.candidate != self.id);
+        let votes = self
+            .testimonies()
+            .map(|(_, peer)| peer.vote)
+            .filter(|vote| vote.term > 0 && vote.candidate != self.id);
         self.is_checking().then(|| Decision::Admit(votes.fold(log.vote, Ord::max)))
     }
 
@@ -238,7 +255,11 @@ impl<A: Clone + Default + Ord> Admission<A> {
     }
 
     fn founder_births(&self) -> Vec<(MemberId, Birth)> {
-        self.settings.founders.iter().filter_map(|(id, address)| Some((*id, self.birth_at(address)?))).collect()
+        self.settings
+            .founders
+            .iter()
+            .filter_map(|(id, address)| Some((*id, self.birth_at(address)?)))
+            .collect()
     }
 
     /// Whether a peer's membership has this very directory as a founder.

@@ -20,7 +20,10 @@ fn last() -> Position {
 
 /// Founder 1, whose settings name nobody else. A peer's address is its id.
 fn opened(disk: Disk) -> Admission<u64> {
-    Admission::new(Settings { founder: Some(id(1)), ..Settings::default() }, Disk { birth: birth(), ..disk })
+    Admission::new(
+        Settings { founder: Some(id(1)), ..Settings::default() },
+        Disk { birth: birth(), ..disk },
+    )
 }
 
 fn used() -> Disk {
@@ -74,17 +77,31 @@ fn a_lone_founder_listens_for_callers() {
     needs("listen-first", &mut admission, &Log::default(), Decision::Wait(Wait::Callers));
     admission.hear_caller(2);
     admission.time_out();
-    needs("cluster-exists", &mut admission, &Log::default(), Decision::Wait(Wait::Cluster(vec![2])));
+    needs(
+        "cluster-exists",
+        &mut admission,
+        &Log::default(),
+        Decision::Wait(Wait::Cluster(vec![2])),
+    );
 }
 
 #[test]
 fn a_founder_that_got_no_id_waits_for_the_cluster() {
-    let settings = Settings { founder: Some(id(1)), founders: vec![(id(2), 2), (id(3), 3)], ..Settings::default() };
+    let settings = Settings {
+        founder: Some(id(1)),
+        founders: vec![(id(2), 2), (id(3), 3)],
+        ..Settings::default()
+    };
     let mut admission = Admission::new(settings, Disk { birth: birth(), ..Disk::default() });
     admission.hear(2, Reply::Empty(Birth::new(8).unwrap()));
     admission.hear(3, Reply::Member(Testimony { is_formed: true, ..Testimony::default() }));
     needs("join", &mut admission, &Log::default(), Decision::Join(vec![3]));
-    needs("cluster-exists", &mut admission, &Log::default(), Decision::Wait(Wait::Cluster(vec![2, 3])));
+    needs(
+        "cluster-exists",
+        &mut admission,
+        &Log::default(),
+        Decision::Wait(Wait::Cluster(vec![2, 3])),
+    );
 }
 
 #[test]
@@ -108,8 +125,18 @@ fn the_only_voter_yields_to_its_own_later_members() {
     log.is_ready = true;
     log.last_id = Some(id(2));
     // A member that it has removed, and one of the cluster that it was restored from.
-    admission.hear(2, Reply::Member(Testimony { id: Some(id(2)), your_birth: birth(), ..Testimony::default() }));
-    admission.hear(4, Reply::Member(Testimony { id: Some(id(4)), you_were_removed: true, ..Testimony::default() }));
+    admission.hear(
+        2,
+        Reply::Member(Testimony { id: Some(id(2)), your_birth: birth(), ..Testimony::default() }),
+    );
+    admission.hear(
+        4,
+        Reply::Member(Testimony {
+            id: Some(id(4)),
+            you_were_removed: true,
+            ..Testimony::default()
+        }),
+    );
     assert_eq!(admission.decide(&log).1, Decision::Stay);
     assert_eq!(admission.decide(&Log { is_ready: false, ..log.clone() }).1, Decision::Stay);
 
@@ -117,14 +144,25 @@ fn the_only_voter_yields_to_its_own_later_members() {
     admission.hear_caller(5);
     admission.hear(
         5,
-        Reply::Member(Testimony { id: Some(id(5)), your_birth: birth(), vote: vote(), ..Testimony::default() }),
+        Reply::Member(Testimony {
+            id: Some(id(5)),
+            your_birth: birth(),
+            vote: vote(),
+            ..Testimony::default()
+        }),
     );
     assert_eq!(admission.decide(&log).1, Decision::Stay);
 
     let mut replaced = admission.clone();
-    replaced.hear(3, Reply::Member(Testimony { id: Some(id(3)), lineage: log.lineage, ..Testimony::default() }));
+    replaced.hear(
+        3,
+        Reply::Member(Testimony { id: Some(id(3)), lineage: log.lineage, ..Testimony::default() }),
+    );
     needs("lost-member", &mut replaced, &log, Decision::Fence(Loss::Member(id(3))));
-    admission.hear(3, Reply::Member(Testimony { id: Some(id(3)), your_birth: birth(), ..Testimony::default() }));
+    admission.hear(
+        3,
+        Reply::Member(Testimony { id: Some(id(3)), your_birth: birth(), ..Testimony::default() }),
+    );
     needs("lost-member", &mut admission, &log, Decision::Fence(Loss::Member(id(3))));
 }
 
@@ -151,14 +189,24 @@ fn a_granted_id_never_resumes_an_earlier_log() {
 #[test]
 fn a_known_cluster_is_not_founded_again() {
     let emptied = |founders| {
-        let settings = Settings { founder: Some(id(1)), founders, forbids_founding: true, ..Settings::default() };
+        let settings = Settings {
+            founder: Some(id(1)),
+            founders,
+            forbids_founding: true,
+            ..Settings::default()
+        };
         let mut admission = Admission::new(settings, Disk { birth: birth(), ..Disk::default() });
         admission.hear(2, Reply::Empty(Birth::new(8).unwrap()));
         admission.time_out();
         admission
     };
     needs("no-peers", &mut emptied(vec![]), &Log::default(), Decision::GiveUp(Loss::Emptied));
-    needs("cluster-exists", &mut emptied(vec![(id(2), 2)]), &Log::default(), Decision::Wait(Wait::Cluster(vec![2])));
+    needs(
+        "cluster-exists",
+        &mut emptied(vec![(id(2), 2)]),
+        &Log::default(),
+        Decision::Wait(Wait::Cluster(vec![2])),
+    );
 }
 
 #[test]
@@ -179,7 +227,10 @@ fn a_member_alone_waits_for_unknown_witnesses() {
 
     admission.hear_caller(4);
     let last = Position { entries: 20, ..last() };
-    admission.hear(3, Reply::Member(Testimony { last, masters: vec![(id(5), 5)], ..Testimony::default() }));
+    admission.hear(
+        3,
+        Reply::Member(Testimony { last, masters: vec![(id(5), 5)], ..Testimony::default() }),
+    );
     needs("witnesses", &mut admission, &log, Decision::Wait(Wait::Witnesses(vec![4, 5])));
 }
 

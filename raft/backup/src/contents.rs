@@ -86,7 +86,9 @@ impl Contents {
     /// Adds revocations. Of two with the same kind and name, the later one stays.
     pub fn add_revocations(&mut self, more: Vec<Revocation>) {
         self.revocations.extend(more);
-        self.revocations.sort_by(|a, b| (a.kind.as_str(), &a.name, b.at_us).cmp(&(b.kind.as_str(), &b.name, a.at_us)));
+        self.revocations.sort_by(|a, b| {
+            (a.kind.as_str(), &a.name, b.at_us).cmp(&(b.kind.as_str(), &b.name, a.at_us))
+        });
         self.revocations.dedup_by(|a, b| a.kind == b.kind && a.name == b.name);
     }
 
@@ -116,7 +118,11 @@ mod tests {
             (RevisionKey { revision: *revision, sub: 0 }, record)
         };
         let scalars = Scalars { revision, ..Scalars::default() };
-        Contents { scalars, versions: versions.iter().map(version).collect(), ..Contents::default() }
+        Contents {
+            scalars,
+            versions: versions.iter().map(version).collect(),
+            ..Contents::default()
+        }
     }
 
     #[test]

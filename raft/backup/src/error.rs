@@ -42,7 +42,9 @@ pub enum Error {
         what: String,
     },
     /// The raised revisions would exceed the integers that clients can hold.
-    #[error("revision {revision} plus {added} is beyond 2^53, the largest that all clients can represent")]
+    #[error(
+        "revision {revision} plus {added} is beyond 2^53, the largest that all clients can represent"
+    )]
     TooFar {
         /// Revision of the backup.
         revision: u64,

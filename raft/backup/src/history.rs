@@ -5,7 +5,8 @@ use api_proto::backup::change::Operation as Wire;
 use bytes::Bytes;
 use prost::Message;
 use raft_state::object_history::{
-    Change, Coverage, HistoryDelta, HistoryReader, HistoryTable, Operation, Progress, Replaced, Scope, Unreadable,
+    Change, Coverage, HistoryDelta, HistoryReader, HistoryTable, Operation, Progress, Replaced,
+    Scope, Unreadable,
 };
 use raft_state::{Revision, RevisionKey, Snapshot};
 
@@ -28,7 +29,8 @@ pub(crate) fn next_frame(
 ) -> Result<Option<HistoryFrame>, Unreadable> {
     let mut frame = Ok(None);
     table.read(&mut |rows| {
-        frame = HistoryReader::new(rows, snapshot).and_then(|mut reader| read_frame(&mut reader, after, bytes_max));
+        frame = HistoryReader::new(rows, snapshot)
+            .and_then(|mut reader| read_frame(&mut reader, after, bytes_max));
     });
     frame
 }
@@ -58,7 +60,11 @@ fn read_frame(
         floor: coverage.floor,
         floor_time_ms: coverage.floor_time_ms,
         excluded: coverage.excluded.iter().map(text).collect(),
-        resumed: coverage.resumed.iter().map(|(prefix, revision)| (text(prefix), *revision)).collect(),
+        resumed: coverage
+            .resumed
+            .iter()
+            .map(|(prefix, revision)| (text(prefix), *revision))
+            .collect(),
         time_ms,
         bytes,
     })))
@@ -73,17 +79,38 @@ fn change_message((change, replaced): (Change, Replaced)) -> pb::Change {
         Operation::Purged => Wire::Purged,
     };
     let operation = operation.into();
-    let message = pb::Change { revision, time_ms, bytes_before, key, operation, user, client, ..pb::Change::default() };
+    let message = pb::Change {
+        revision,
+        time_ms,
+        bytes_before,
+        key,
+        operation,
+        user,
+        client,
+        ..pb::Change::default()
+    };
     match (previous, replaced) {
-        (Some(at), Replaced::Whole(record)) => pb::Change { previous: Some(stored_message(at, record)), ..message },
-        (Some(at), Replaced::Delta(delta)) => pb::Change { previous_revision: at.revision, delta, ..message },
+        (Some(at), Replaced::Whole(record)) => {
+            pb::Change { previous: Some(stored_message(at, record)), ..message }
+        }
+        (Some(at), Replaced::Delta(delta)) => {
+            pb::Change { previous_revision: at.revision, delta, ..message }
+        }
         _ => message,
     }
 }
 
 /// The changes in the frame at an offset. Their revisions are `newest` at most.
-pub(crate) fn changes(at: u64, newest: Revision, frame: &[u8]) -> Result<Vec<(Change, Replaced)>, Error> {
-    frame::message::<pb::Changes>(at, frame)?.changes.into_iter().map(|message| change(at, newest, message)).collect()
+pub(crate) fn changes(
+    at: u64,
+    newest: Revision,
+    frame: &[u8],
+) -> Result<Vec<(Change, Replaced)>, Error> {
+    frame::message::<pb::Changes>(at, frame)?
+        .changes
+        .into_iter()
+        .map(|message| change(at, newest, message))
+        .collect()
 }
 
 fn change(at: u64, newest: Revision, message: pb::Change) -> Result<(Change, Replaced), Error> {
@@ -106,16 +133,20 @@ fn change(at: u64, newest: Revision, message: pb::Change) -> Result<(Change, Rep
         Ok(Wire::Purged) if revision <= newest => Operation::Purged,
         _ => return Err(Error::damaged(at, "an invalid change")),
     };
-    let (previous, replaced) = match previous.map(|entry| version(at, revision, entry)).transpose()? {
-        Some((previous, record)) => (Some(previous), Replaced::Whole(record)),
-        None if delta.is_empty() => (None, Replaced::Nothing),
-        // An object has a revision to itself.
-        None if previous_revision < revision => {
-            (Some(RevisionKey { revision: previous_revision, sub: 0 }), Replaced::Delta(delta))
-        }
-        None => return Err(Error::damaged(at, "an invalid change")),
-    };
-    Ok((Change { revision, time_ms, bytes_before, key, operation, user, client, previous }, replaced))
+    let (previous, replaced) =
+        match previous.map(|entry| version(at, revision, entry)).transpose()? {
+            Some((previous, record)) => (Some(previous), Replaced::Whole(record)),
+            None if delta.is_empty() => (None, Replaced::Nothing),
+            // An object has a revision to itself.
+            None if previous_revision < revision => {
+                (Some(RevisionKey { revision: previous_revision, sub: 0 }), Replaced::Delta(delta))
+            }
+            None => return Err(Error::damaged(at, "an invalid change")),
+        };
+    Ok((
+        Change { revision, time_ms, bytes_before, key, operation, user, client, previous },
+        replaced,
+    ))
 }
 
 /// What the history of a backup at a revision covers, with all revisions raised by `added`.
@@ -123,10 +154,13 @@ pub(crate) fn coverage(message: pb::Coverage, revision: Revision, added: Revisio
     let pb::Coverage { floor, floor_time_ms, excluded, resumed, time_ms, bytes } = message;
     let floor = floor.min(revision) + added;
     let excluded = excluded.into_iter().map(Bytes::from).collect();
-    let mut resumed: Vec<_> =
-        resumed.into_iter().map(|(prefix, at)| (Bytes::from(prefix), at.min(revision) + added)).collect();
+    let mut resumed: Vec<_> = resumed
+        .into_iter()
+        .map(|(prefix, at)| (Bytes::from(prefix), at.min(revision) + added))
+        .collect();
     resumed.sort();
-    let coverage = Coverage { is_on: true, floor, floor_time_ms, has_gap: false, excluded, resumed };
+    let coverage =
+        Coverage { is_on: true, floor, floor_time_ms, has_gap: false, excluded, resumed };
     let progress = Progress { revision: revision + added, time_ms, bytes };
     HistoryDelta { coverage: Some(coverage), progress: Some(progress), ..HistoryDelta::default() }
 }

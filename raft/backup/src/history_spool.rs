@@ -63,7 +63,10 @@ impl SpooledHistory {
     ///
     /// # Errors
     /// Those of the scratch file, and of `write`.
-    pub fn for_each_batch(&mut self, mut write: impl FnMut(HistoryDelta) -> io::Result<()>) -> io::Result<()> {
+    pub fn for_each_batch(
+        &mut self,
+        mut write: impl FnMut(HistoryDelta) -> io::Result<()>,
+    ) -> io::Result<()> {
         if let Some(file) = &mut self.spool.file {
             file.rewind()?;
         }
@@ -95,8 +98,12 @@ impl SpooledHistory {
 
 /// The clock may have stepped back between two batches, so `last_timed` carries the last change with a time to the next one.
 fn batch(changes: &[(Change, Replaced)], last_timed: &mut Option<Change>) -> HistoryDelta {
-    let timed = changes.iter().map(|(change, _)| change.clone()).filter(|it| it.operation != Operation::Purged);
-    let mut timed: Vec<_> = last_timed.take().into_iter().chain(timed).map(|it| (it, Replaced::Nothing)).collect();
+    let timed = changes
+        .iter()
+        .map(|(change, _)| change.clone())
+        .filter(|it| it.operation != Operation::Purged);
+    let mut timed: Vec<_> =
+        last_timed.take().into_iter().chain(timed).map(|it| (it, Replaced::Nothing)).collect();
     let clock_steps = HistoryDelta::restored(&timed).clock_steps;
     *last_timed = timed.pop().map(|(change, _)| change);
     HistoryDelta { clock_steps, ..HistoryDelta::restored(changes) }

@@ -28,7 +28,15 @@ pub(crate) fn lineage_ids(snapshot: &Snapshot) -> Vec<u64> {
 pub(crate) fn stored_message(at: RevisionKey, record: VersionRecord) -> pb::Entry {
     let VersionRecord { key, payload, create_revision, version, lease, .. } = record;
     let payload = payload.map(payload_message);
-    pb::Entry { key, create_revision, mod_revision: at.revision, sub: at.sub, version, lease, payload }
+    pb::Entry {
+        key,
+        create_revision,
+        mod_revision: at.revision,
+        sub: at.sub,
+        version,
+        lease,
+        payload,
+    }
 }
 
 pub(crate) fn payload_message(payload: Payload) -> pb::entry::Payload {
@@ -45,7 +53,9 @@ pub(crate) fn payload_message(payload: Payload) -> pb::entry::Payload {
 /// The version in a message of the frame at an offset. Its revision is `newest` at most.
 pub(crate) fn version(at: u64, newest: u64, entry: pb::Entry) -> Result<Version, Error> {
     use pb::entry::Payload as Wire;
-    let damaged = |what: &str| Error::damaged(at, format!("{:?}: {what}", String::from_utf8_lossy(&entry.key)));
+    let damaged = |what: &str| {
+        Error::damaged(at, format!("{:?}: {what}", String::from_utf8_lossy(&entry.key)))
+    };
     let payload = match entry.payload.clone().ok_or_else(|| damaged("an entry without a value"))? {
         Wire::Opaque(bytes) => Payload::Opaque(bytes),
         Wire::Object(pb::Object { json, splice_at }) => Payload::Object { json, splice_at },

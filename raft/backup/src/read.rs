@@ -114,9 +114,14 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// Those of [`Reader::contents`].
-    pub fn scan(mut self, keep: Keep, mut visit: impl FnMut(&VersionRecord)) -> Result<Contents, Error> {
+    pub fn scan(
+        mut self,
+        keep: Keep,
+        mut visit: impl FnMut(&VersionRecord),
+    ) -> Result<Contents, Error> {
         let pb::Header { revision, compacted, epoch, grants, lease_office, .. } = self.header;
-        let scalars = Scalars { revision, epoch, compacted, hash: 0, grants, lease_epoch: lease_office };
+        let scalars =
+            Scalars { revision, epoch, compacted, hash: 0, grants, lease_epoch: lease_office };
         let mut contents = Contents {
             scalars,
             revocations: revocations(&self.header)?,
@@ -185,7 +190,9 @@ impl<R: Read> Reader<R> {
                         take(BackupItem::History(spool.finish(coverage, self.header.revision)));
                     }
                 }
-                FrameKind::End => return self.check_end(at, &frame::message(at, &body)?, entries, leases),
+                FrameKind::End => {
+                    return self.check_end(at, &frame::message(at, &body)?, entries, leases);
+                }
             }
             self.digest.update(&body);
         }
@@ -198,7 +205,13 @@ impl<R: Read> Reader<R> {
         Ok((at, kind, body))
     }
 
-    fn check_end(&mut self, at: u64, end: &pb::End, entries: u64, leases: u64) -> Result<(), Error> {
+    fn check_end(
+        &mut self,
+        at: u64,
+        end: &pb::End,
+        entries: u64,
+        leases: u64,
+    ) -> Result<(), Error> {
         if (end.entries, end.leases) != (entries, leases) {
             return Err(Error::damaged(at, "its contents do not match its recorded counts"));
         }
@@ -219,10 +232,13 @@ impl<R: Read> Reader<R> {
 /// When one of them is invalid.
 pub fn revocations(header: &pb::Header) -> Result<Vec<Revocation>, Error> {
     let all: Option<_> = header.revocations.iter().map(revocation).collect();
-    all.ok_or_else(|| Error::damaged(MAGIC.len() as u64, "a revocation in its header cannot be read"))
+    all.ok_or_else(|| {
+        Error::damaged(MAGIC.len() as u64, "a revocation in its header cannot be read")
+    })
 }
 
 fn revocation(message: &pb::Revocation) -> Option<Revocation> {
-    let revocation = Revocation::new(RevocationKind::parse(&message.kind)?, &message.name, message.at_us);
+    let revocation =
+        Revocation::new(RevocationKind::parse(&message.kind)?, &message.name, message.at_us);
     Some(Revocation { kept_key: message.kept_key[..].try_into().ok()?, ..revocation })
 }

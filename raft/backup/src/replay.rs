@@ -58,13 +58,18 @@ impl Replay {
         let trailer = &segment.trailer;
         let header = &trailer.header;
         if trailer.after > start {
-            return Err(Error::damaged(0, format!("it continues revision {}, not {start}", trailer.after)));
+            return Err(Error::damaged(
+                0,
+                format!("it continues revision {}, not {start}", trailer.after),
+            ));
         }
         if header.revision < start {
             return Ok(());
         }
         let revocations = revocations(header)?;
-        for Record { entry, time_us } in segment.records().filter(|it| it.entry.mod_revision > start) {
+        for Record { entry, time_us } in
+            segment.records().filter(|it| it.entry.mod_revision > start)
+        {
             if entry.mod_revision > self.last {
                 break;
             }
@@ -91,7 +96,8 @@ impl Replay {
             self.time_us = trailer.time_us;
         }
         if let Some(message) = segment.trailer.leases {
-            let leases = message.leases.iter().map(|it| (it.id, Lease { ttl_s: it.ttl_s, grant: it.grant }));
+            let leases =
+                message.leases.iter().map(|it| (it.id, Lease { ttl_s: it.ttl_s, grant: it.grant }));
             if is_whole {
                 self.contents.leases = leases.collect();
             } else {
@@ -126,7 +132,9 @@ impl Replay {
         let Self { mut contents, later_leases, .. } = self;
         let mut leases: BTreeMap<i64, Lease> = contents.leases.drain(..).collect();
         for id in contents.versions.iter().map(|(_, record)| record.lease).filter(|id| *id != 0) {
-            leases.entry(id).or_insert_with(|| later_leases.get(&id).copied().unwrap_or(SHORT_LEASE));
+            leases
+                .entry(id)
+                .or_insert_with(|| later_leases.get(&id).copied().unwrap_or(SHORT_LEASE));
         }
         contents.leases.extend(leases);
         contents.sort();

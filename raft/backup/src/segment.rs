@@ -98,12 +98,18 @@ impl SegmentWriter {
     /// Adds a change. Changes must come in order, and those of one revision with one time.
     pub fn push(&mut self, event: &Event, time_us: i64, keyring: &dyn Keyring) {
         let entry = if event.deleted {
-            pb::Entry { key: event.entry.key_bytes(), mod_revision: event.revision, ..pb::Entry::default() }
+            pb::Entry {
+                key: event.entry.key_bytes(),
+                mod_revision: event.revision,
+                ..pb::Entry::default()
+            }
         } else {
             entry_message(&event.entry, keyring)
         };
         let before = self.pending.len();
-        Records { records: vec![Record { entry, time_us }] }.encode(&mut self.pending).expect("a vector grows");
+        Records { records: vec![Record { entry, time_us }] }
+            .encode(&mut self.pending)
+            .expect("a vector grows");
         self.record_bytes += self.pending.len() - before;
         if self.pending.len() >= FRAME_BYTES {
             self.end_frame();
@@ -122,11 +128,16 @@ impl SegmentWriter {
             self.end_frame();
         }
         let SegmentEnd { revision, time_us, snapshot, has_leases, files, previous } = end;
-        let leases = snapshot.leases().iter().map(|(id, it)| pb::Lease { id: *id, ttl_s: it.ttl_s, grant: it.grant });
+        let leases = snapshot.leases().iter().map(|(id, it)| pb::Lease {
+            id: *id,
+            ttl_s: it.ttl_s,
+            grant: it.grant,
+        });
         let leases = has_leases.then(|| pb::Leases { leases: leases.collect() });
         let header = pb::Header { revision, ..header(&snapshot, Origin::default()) };
         let lineage = lineage_ids(&snapshot);
-        let trailer = Trailer { after: self.after, header, time_us, leases, files, previous, lineage };
+        let trailer =
+            Trailer { after: self.after, header, time_us, leases, files, previous, lineage };
         self.file.extend(frame::write(self.file.len() as u64, FrameKind::End, &trailer));
         self.file.into()
     }
@@ -157,7 +168,8 @@ impl Segment {
             if kind == FrameKind::End {
                 return Ok(Self { frames, trailer: frame::message(offset, &bytes)? });
             }
-            decompress(frame::body(&bytes)).ok_or_else(|| Error::damaged(offset, "invalid records"))?;
+            decompress(frame::body(&bytes))
+                .ok_or_else(|| Error::damaged(offset, "invalid records"))?;
             offset += bytes.len() as u64;
             frames.push(bytes);
         }
@@ -165,13 +177,17 @@ impl Segment {
 
     /// Decodes one frame at a time.
     pub(crate) fn records(&self) -> impl Iterator<Item = Record> {
-        self.frames.iter().flat_map(|bytes| decompress(frame::body(bytes)).expect("it was decoded when it was read"))
+        self.frames.iter().flat_map(|bytes| {
+            decompress(frame::body(bytes)).expect("it was decoded when it was read")
+        })
     }
 
     /// The revision that the store had at a time within this segment, in microseconds since 1970.
     pub fn revision_at(&self, time_us: i64) -> Revision {
         let later = self.records().find(|record| record.time_us > time_us);
-        later.map_or(self.trailer.header.revision, |record| record.entry.mod_revision.saturating_sub(1))
+        later.map_or(self.trailer.header.revision, |record| {
+            record.entry.mod_revision.saturating_sub(1)
+        })
     }
 
     /// The counters and revocations at its end.

@@ -26,7 +26,13 @@ pub struct Spool<F> {
 impl<F: Read + Write + Seek> Spool<F> {
     /// A spool in an empty file.
     pub fn new(scratch: F) -> Self {
-        Self { scratch, lengths: Vec::new(), pending: pb::Entries::default(), pending_bytes: 0, entries: 0 }
+        Self {
+            scratch,
+            lengths: Vec::new(),
+            pending: pb::Entries::default(),
+            pending_bytes: 0,
+            entries: 0,
+        }
     }
 
     /// Adds an entry. No two may have the same key, or the same [`raft_state::RevisionKey`].
@@ -40,9 +46,12 @@ impl<F: Read + Write + Seek> Spool<F> {
         let payload = match payload {
             Payload::Opaque(bytes) => Wire::Opaque(bytes),
             Payload::Object { json, splice_at } => Wire::Object(pb::Object { json, splice_at }),
-            Payload::Sealed { key_id, nonce, ciphertext, splice_at } => {
-                Wire::Sealed(pb::Sealed { key_id, nonce: nonce.to_vec().into(), ciphertext, splice_at })
-            }
+            Payload::Sealed { key_id, nonce, ciphertext, splice_at } => Wire::Sealed(pb::Sealed {
+                key_id,
+                nonce: nonce.to_vec().into(),
+                ciphertext,
+                splice_at,
+            }),
         };
         self.pending.entries.push(pb::Entry {
             key: record.key,
@@ -68,12 +77,27 @@ impl<F: Read + Write + Seek> Spool<F> {
     ///
     /// # Errors
     /// Those of either file.
-    pub fn finish(mut self, origin: Origin, revision: Revision, file: &mut impl Write) -> Result<(), Error> {
+    pub fn finish(
+        mut self,
+        origin: Origin,
+        revision: Revision,
+        file: &mut impl Write,
+    ) -> Result<(), Error> {
         self.flush()?;
         self.scratch.rewind()?;
-        let (cluster, member, taken_s, keys) = (origin.cluster, origin.member, origin.taken_s, origin.keys);
-        let header = pb::Header { cluster, member, taken_s, keys, revision, compacted: revision, ..Default::default() };
-        let head = [&MAGIC[..], &frame::write(MAGIC.len() as u64, FrameKind::Header, &header)].concat();
+        let (cluster, member, taken_s, keys) =
+            (origin.cluster, origin.member, origin.taken_s, origin.keys);
+        let header = pb::Header {
+            cluster,
+            member,
+            taken_s,
+            keys,
+            revision,
+            compacted: revision,
+            ..Default::default()
+        };
+        let head =
+            [&MAGIC[..], &frame::write(MAGIC.len() as u64, FrameKind::Header, &header)].concat();
         let mut offset = head.len() as u64;
         let mut digest = digest::Context::new(&SHA256);
         digest.update(&head);
@@ -88,8 +112,11 @@ impl<F: Read + Write + Seek> Spool<F> {
             digest.update(&frame);
             file.write_all(&frame)?;
         }
-        let end =
-            pb::End { entries: self.entries, sha256: digest.finish().as_ref().to_vec().into(), ..Default::default() };
+        let end = pb::End {
+            entries: self.entries,
+            sha256: digest.finish().as_ref().to_vec().into(),
+            ..Default::default()
+        };
         Ok(file.write_all(&frame::write(offset, FrameKind::End, &end))?)
     }
 }

@@ -89,8 +89,9 @@ impl Backup {
     fn some_leases(&mut self, above: i64) -> Option<pb::Leases> {
         use std::ops::Bound::{Excluded, Unbounded};
         let rest = self.snapshot.leases().range((Excluded(above), Unbounded)).take(FRAME_LEASES);
-        let leases: Vec<_> =
-            rest.map(|(id, lease)| pb::Lease { id: *id, ttl_s: lease.ttl_s, grant: lease.grant }).collect();
+        let leases: Vec<_> = rest
+            .map(|(id, lease)| pb::Lease { id: *id, ttl_s: lease.ttl_s, grant: lease.grant })
+            .collect();
         self.leases += leases.len() as u64;
         (!leases.is_empty()).then_some(pb::Leases { leases })
     }
@@ -135,7 +136,12 @@ pub(crate) fn header(snapshot: &Snapshot, origin: Origin) -> pb::Header {
 /// The message of a revocation, without the member's id: a restored cluster has ids of its own.
 fn revocation_message(revocation: Revocation) -> pb::Revocation {
     let Revocation { kind, name, at_us, kept_key, .. } = revocation;
-    pb::Revocation { kind: kind.as_str().to_owned(), name, at_us, kept_key: kept_key.to_vec().into() }
+    pb::Revocation {
+        kind: kind.as_str().to_owned(),
+        name,
+        at_us,
+        kept_key: kept_key.to_vec().into(),
+    }
 }
 
 /// The message of an entry.
@@ -185,15 +191,18 @@ impl Iterator for Backup {
                 let mut body = header(&self.snapshot, origin).encode_to_vec();
                 let lineage = lineage_ids(&self.snapshot);
                 body.extend(HeaderExtension { files: self.files.clone(), lineage }.encode_to_vec());
-                [&MAGIC[..], &frame::write_body(MAGIC.len() as u64, FrameKind::Header, &body)].concat()
+                [&MAGIC[..], &frame::write_body(MAGIC.len() as u64, FrameKind::Header, &body)]
+                    .concat()
             }
             Stage::Leases(above) => match self.some_leases(above) {
                 Some(leases) => {
-                    self.stage = Stage::Leases(leases.leases.last().map_or(i64::MAX, |lease| lease.id));
+                    self.stage =
+                        Stage::Leases(leases.leases.last().map_or(i64::MAX, |lease| lease.id));
                     self.frame(FrameKind::Leases, &leases)
                 }
                 None => {
-                    self.stage = Stage::Entries(KeyRange { start: Bytes::new(), end: RangeEnd::Last });
+                    self.stage =
+                        Stage::Entries(KeyRange { start: Bytes::new(), end: RangeEnd::Last });
                     return self.next();
                 }
             },
@@ -207,10 +216,14 @@ impl Iterator for Backup {
                 let Some(table) = &self.history else { return self.next() };
                 match history::next_frame(&**table, &self.snapshot, after, FRAME_BYTES) {
                     Ok(Some(HistoryFrame::Changes(frame))) => {
-                        self.stage = Stage::Changes(frame.changes.last().map_or(after, |change| change.revision));
+                        self.stage = Stage::Changes(
+                            frame.changes.last().map_or(after, |change| change.revision),
+                        );
                         self.frame(FrameKind::Changes, &frame)
                     }
-                    Ok(Some(HistoryFrame::Coverage(frame))) => self.frame(FrameKind::Coverage, &frame),
+                    Ok(Some(HistoryFrame::Coverage(frame))) => {
+                        self.frame(FrameKind::Coverage, &frame)
+                    }
                     Ok(None) => return self.next(),
                     Err(_) => {
                         self.stage = Stage::Done;
@@ -220,7 +233,10 @@ impl Iterator for Backup {
             }
             Stage::End => {
                 let sha256 = self.digest.clone().finish().as_ref().to_vec().into();
-                self.frame(FrameKind::End, &pb::End { entries: self.entries, leases: self.leases, sha256 })
+                self.frame(
+                    FrameKind::End,
+                    &pb::End { entries: self.entries, leases: self.leases, sha256 },
+                )
             }
             Stage::Done => return None,
         };

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use raft_backup::{Backup, Contents, Error, Keep, Origin, Reader, Replay, Segment, SegmentEnd, SegmentWriter, etcd};
+use raft_backup::{
+    Backup, Contents, Error, Keep, Origin, Reader, Replay, Segment, SegmentEnd, SegmentWriter, etcd,
+};
 use raft_state::store::Store;
 use raft_state::txn::{Op, Put};
 use raft_state::{
-    Action, Command, Expect, Keyring, Lineage, LineageRecord, MetadataRecord, ObjectCommand, Payload, Snapshot, State,
-    Txn,
+    Action, Command, Expect, Keyring, Lineage, LineageRecord, MetadataRecord, ObjectCommand,
+    Payload, Snapshot, State, Txn,
 };
 use tests_solo::{Solo, TestKeyring};
 
@@ -22,27 +24,48 @@ async fn filled() -> Snapshot {
     let store = Solo::new();
     let object = |name: &str, payload: Payload| {
         let key = Bytes::from(format!("/registry/core/configmaps/default/{name}"));
-        Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action: Action::Put(payload) })
+        Command::Object(ObjectCommand {
+            key,
+            epoch: None,
+            expect: Expect::Any,
+            action: Action::Put(payload),
+        })
     };
-    let json = |text: &str| Bytes::from(format!(r#"{{"metadata":{{"name":"{text}"}},"data":"{text}"}}"#));
-    let mut commands = vec![Command::OpenEpoch { holder: 1 }, Command::LeaseGrant { id: 7, ttl_s: 60 }];
+    let json =
+        |text: &str| Bytes::from(format!(r#"{{"metadata":{{"name":"{text}"}},"data":"{text}"}}"#));
+    let mut commands =
+        vec![Command::OpenEpoch { holder: 1 }, Command::LeaseGrant { id: 7, ttl_s: 60 }];
     for number in 0..1000 {
         let name = format!("c{}", number % 700);
-        commands.push(object(&name, Payload::Object { json: json(&"x".repeat(number)), splice_at: 13 }));
+        commands.push(object(
+            &name,
+            Payload::Object { json: json(&"x".repeat(number)), splice_at: 13 },
+        ));
     }
     commands.push(object("secret", TestKeyring.seal(b"", &json(SECRET), 13)));
     let put = |key: &'static str, lease| {
-        Op::Put(Put { key: key.into(), value: Some("v".into()), lease: Some(lease), want_previous: false })
+        Op::Put(Put {
+            key: key.into(),
+            value: Some("v".into()),
+            lease: Some(lease),
+            want_previous: false,
+        })
     };
     commands.push(Command::EtcdTxn(Txn { then: vec![put("b", 0), put("a", 7)], ..Txn::default() }));
     let key = Bytes::from("/registry/core/configmaps/default/c3");
-    commands.push(Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action: Action::Delete }));
+    commands.push(Command::Object(ObjectCommand {
+        key,
+        epoch: None,
+        expect: Expect::Any,
+        action: Action::Delete,
+    }));
     store.propose(commands, Instant::now()).await.expect("a store that takes everything");
     store.snapshot()
 }
 
 fn file(snapshot: &Snapshot) -> Vec<u8> {
-    let origin = Origin { cluster: "c".to_owned(), member: "m1".to_owned(), taken_s: 5, keys: None };
+    let origin =
+        Origin { cluster: "c".to_owned(), member: "m1".to_owned(), taken_s: 5, keys: None };
     Backup::new(snapshot.clone(), Arc::new(TestKeyring), origin).flatten().collect()
 }
 
@@ -68,14 +91,27 @@ async fn a_backup_reads_back_as_written() {
     let file = file(&snapshot);
     let reader = Reader::new(&file[..]).unwrap();
     let header = reader.header();
-    assert_eq!((header.cluster.as_str(), header.member.as_str(), header.revision), ("c", "m1", snapshot.revision()));
+    assert_eq!(
+        (header.cluster.as_str(), header.member.as_str(), header.revision),
+        ("c", "m1", snapshot.revision())
+    );
     let contents = reader.contents().unwrap();
     assert_eq!(contents.scalars.epoch, 1);
     let restored = state(&contents).snapshot();
     let all = |snapshot: &Snapshot| -> Vec<_> {
         snapshot
             .range(b"", None)
-            .map(|e| (e.key.clone(), e.bytes(), e.create_revision, e.mod_revision, e.sub, e.version, e.lease))
+            .map(|e| {
+                (
+                    e.key.clone(),
+                    e.bytes(),
+                    e.create_revision,
+                    e.mod_revision,
+                    e.sub,
+                    e.version,
+                    e.lease,
+                )
+            })
             .collect()
     };
     assert_eq!(all(&restored), all(&snapshot));
@@ -91,11 +127,19 @@ async fn a_scan_for_metadata_visits_every_version_and_keeps_none() {
     let snapshot = filled().await;
     let exported: Vec<u8> = etcd::Export::new(&snapshot).flatten().collect();
     let mut visited = [0, 0];
-    let ours = Reader::new(&file(&snapshot)[..]).unwrap().scan(Keep::Metadata, |_| visited[0] += 1).unwrap();
-    let theirs = etcd::scan(&exported[..], exported.len() as u64, Keep::Metadata, |_| visited[1] += 1).unwrap();
+    let ours = Reader::new(&file(&snapshot)[..])
+        .unwrap()
+        .scan(Keep::Metadata, |_| visited[0] += 1)
+        .unwrap();
+    let theirs =
+        etcd::scan(&exported[..], exported.len() as u64, Keep::Metadata, |_| visited[1] += 1)
+            .unwrap();
     assert_eq!(visited, [702, 702]);
     for kept in [ours, theirs] {
-        assert_eq!((kept.versions.len(), kept.leases.len(), kept.scalars.revision), (0, 1, snapshot.revision()));
+        assert_eq!(
+            (kept.versions.len(), kept.leases.len(), kept.scalars.revision),
+            (0, 1, snapshot.revision())
+        );
     }
 }
 
@@ -121,9 +165,13 @@ async fn altered_files_are_refused() {
 
 #[tokio::test]
 async fn other_files_are_no_backups() {
-    let check = |file: &[u8], expected: &str| assert_eq!(read(file).unwrap_err().to_string(), expected);
+    let check =
+        |file: &[u8], expected: &str| assert_eq!(read(file).unwrap_err().to_string(), expected);
     check(b"", "the backup is truncated: it ends at byte 0");
-    check(b"TRIREME BACKUP 2 and more", "the backup has format version '2'; this build reads version 1");
+    check(
+        b"TRIREME BACKUP 2 and more",
+        "the backup has format version '2'; this build reads version 1",
+    );
     check(b"something else altogether", "this is neither a Trireme backup nor an etcd snapshot");
     check(b"TRIREME BACKUP 1", "the backup is truncated: it ends at byte 16");
     check(b"TRIREME BACKUP 1?12345678", "the backup is damaged at byte 16: no frame begins here");
@@ -152,7 +200,12 @@ async fn changed() -> (Arc<dyn Store>, Vec<Snapshot>) {
     let store: Arc<dyn Store> = Solo::new();
     let put = |keys: &[&'static str], lease| {
         let op = |key: &&'static str| {
-            Op::Put(Put { key: (*key).into(), value: Some("v".into()), lease: Some(lease), want_previous: false })
+            Op::Put(Put {
+                key: (*key).into(),
+                value: Some("v".into()),
+                lease: Some(lease),
+                want_previous: false,
+            })
         };
         Command::EtcdTxn(Txn { then: keys.iter().map(op).collect(), ..Txn::default() })
     };
@@ -160,7 +213,8 @@ async fn changed() -> (Arc<dyn Store>, Vec<Snapshot>) {
         let key = Bytes::from("/registry/core/secrets/default/s");
         Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action })
     };
-    let sealed = TestKeyring.seal(b"", format!(r#"{{"metadata":{{"name":"{SECRET}"}}}}"#).as_bytes(), 13);
+    let sealed =
+        TestKeyring.seal(b"", format!(r#"{{"metadata":{{"name":"{SECRET}"}}}}"#).as_bytes(), 13);
     let mut states = vec![store.snapshot()];
     for commands in [
         // The empty key holds the users of etcd's API.
@@ -210,7 +264,10 @@ fn replay(base: &Snapshot, segments: &[Bytes], last: u64) -> Result<Contents, Er
 #[tokio::test]
 async fn overlapping_segments_replay_to_every_revision_and_time() {
     let (store, states) = changed().await;
-    let segments = [segment(&*store, &states[0], &states[4]).await, segment(&*store, &states[2], &states[5]).await];
+    let segments = [
+        segment(&*store, &states[0], &states[4]).await,
+        segment(&*store, &states[2], &states[5]).await,
+    ];
     for (index, base) in states.iter().enumerate() {
         for wanted in &states[index..] {
             let expected = read(&file(wanted)).unwrap();
@@ -218,7 +275,9 @@ async fn overlapping_segments_replay_to_every_revision_and_time() {
             let found = replay(base, &segments, revision).unwrap();
             assert_eq!(found.versions, expected.versions, "from {index} to {revision}");
             assert_eq!((found.scalars.revision, &found.leases), (revision, &expected.leases));
-            let covering = Segment::read(&mut &segments[usize::from(revision > states[4].revision())][..]).unwrap();
+            let covering =
+                Segment::read(&mut &segments[usize::from(revision > states[4].revision())][..])
+                    .unwrap();
             assert_eq!(covering.revision_at(time_us(revision) + 9), revision);
         }
     }
@@ -239,7 +298,11 @@ async fn a_recorded_segment_replays_and_any_damage_is_refused() {
     for at in 0..recorded.len() {
         let mut altered = recorded.clone();
         altered[at] ^= 1;
-        assert!(Segment::read(&mut &altered[..]).is_err() && Segment::read(&mut &recorded[..at]).is_err(), "byte {at}");
+        assert!(
+            Segment::read(&mut &altered[..]).is_err()
+                && Segment::read(&mut &recorded[..at]).is_err(),
+            "byte {at}"
+        );
     }
 }
 

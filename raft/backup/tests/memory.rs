@@ -7,7 +7,9 @@ use std::time::Instant;
 use api_proto::backup as pb;
 use bytes::Bytes;
 use prost::Message;
-use raft_backup::{Contents, Error, Reader, Replay, RevisionBump, Segment, SegmentEnd, SegmentWriter};
+use raft_backup::{
+    Contents, Error, Reader, Replay, RevisionBump, Segment, SegmentEnd, SegmentWriter,
+};
 use raft_state::object_history::HistoryDelta;
 use raft_state::store::Store;
 use raft_state::txn::{Op, Put};
@@ -58,7 +60,8 @@ fn assert_peak_below<T>(mib: isize, work: impl FnOnce() -> T) -> T {
 
 fn append_frame(file: &mut Vec<u8>, kind: u8, message: &impl Message) {
     let body = message.encode_to_vec();
-    let checksum = crc32c::crc32c(&[&(file.len() as u64).to_le_bytes()[..], &[kind], &body].concat());
+    let checksum =
+        crc32c::crc32c(&[&(file.len() as u64).to_le_bytes()[..], &[kind], &body].concat());
     file.push(kind);
     file.extend(u32::try_from(body.len()).unwrap().to_le_bytes());
     file.extend(checksum.to_le_bytes());
@@ -79,7 +82,11 @@ fn backup_with_history() -> Vec<u8> {
     let mut file = b"TRIREME BACKUP 1".to_vec();
     append_frame(&mut file, b'H', &pb::Header { revision: CHANGES, ..pb::Header::default() });
     for first in (1..=CHANGES).step_by(25) {
-        append_frame(&mut file, b'C', &pb::Changes { changes: (first..first + 25).map(change).collect() });
+        append_frame(
+            &mut file,
+            b'C',
+            &pb::Changes { changes: (first..first + 25).map(change).collect() },
+        );
     }
     append_frame(&mut file, b'V', &pb::Coverage { floor: FLOOR, ..pb::Coverage::default() });
     let sha256 = digest(&SHA256, &file).as_ref().to_vec().into();
@@ -94,7 +101,11 @@ fn a_history_is_restored_whole_in_bounded_memory() {
     let read = |directory| Reader::new(&file[..]).unwrap().with_history(Some(directory)).contents();
     assert!(matches!(read(scratch.path().join("missing")), Err(Error::Scratch { .. })));
     let mut contents = assert_peak_below(2, || read(scratch.path().into())).unwrap();
-    assert_eq!(scratch.path().read_dir().unwrap().count(), 0, "a killed restore would leave it behind");
+    assert_eq!(
+        scratch.path().read_dir().unwrap().count(),
+        0,
+        "a killed restore would leave it behind"
+    );
     contents.bump_revisions(RevisionBump(5000)).unwrap();
     let mut history = contents.history.unwrap();
 
@@ -104,7 +115,10 @@ fn a_history_is_restored_whole_in_bounded_memory() {
         let mut last = HistoryDelta::default();
         let write = |batch: HistoryDelta| {
             for (change, _) in &batch.changes {
-                assert_eq!((change.previous.unwrap().revision, change.revision), (revision, revision + 1));
+                assert_eq!(
+                    (change.previous.unwrap().revision, change.revision),
+                    (revision, revision + 1)
+                );
                 revision += 1;
             }
             clock_steps += batch.clock_steps.len() as u64;
@@ -113,7 +127,10 @@ fn a_history_is_restored_whole_in_bounded_memory() {
         };
         assert_peak_below(2, || history.for_each_batch(write)).unwrap();
         assert_eq!((revision, clock_steps), (5000 + CHANGES, CHANGES - FLOOR - 1));
-        assert_eq!((last.coverage.unwrap().floor, last.progress.unwrap().revision), (5000 + FLOOR, revision));
+        assert_eq!(
+            (last.coverage.unwrap().floor, last.progress.unwrap().revision),
+            (5000 + FLOOR, revision)
+        );
     }
 }
 
@@ -123,8 +140,19 @@ async fn a_segment_is_replayed_one_frame_at_a_time() {
     let mut cursor = store.watch(b"", store.snapshot().revision()).unwrap();
     let mut writer = SegmentWriter::new(0);
     for _ in 0..CHANGES {
-        let put = Op::Put(Put { key: "k".into(), value: Some(VALUE), lease: Some(0), want_previous: false });
-        store.propose(vec![Command::EtcdTxn(Txn { then: vec![put], ..Txn::default() })], Instant::now()).await.unwrap();
+        let put = Op::Put(Put {
+            key: "k".into(),
+            value: Some(VALUE),
+            lease: Some(0),
+            want_previous: false,
+        });
+        store
+            .propose(
+                vec![Command::EtcdTxn(Txn { then: vec![put], ..Txn::default() })],
+                Instant::now(),
+            )
+            .await
+            .unwrap();
         writer.push(&cursor.next(1).await.unwrap().events[0], 0, &TestKeyring);
     }
     let snapshot = store.snapshot();
@@ -140,5 +168,8 @@ async fn a_segment_is_replayed_one_frame_at_a_time() {
 
     let mut replay = Replay::new(Contents::default(), 0, revision);
     assert_peak_below(2, || replay.apply(Segment::read(&mut &file[..])?)).unwrap();
-    assert_eq!(replay.finish().versions.iter().map(|(at, _)| at.revision).collect::<Vec<_>>(), [revision]);
+    assert_eq!(
+        replay.finish().versions.iter().map(|(at, _)| at.revision).collect::<Vec<_>>(),
+        [revision]
+    );
 }

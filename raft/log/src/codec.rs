@@ -76,8 +76,13 @@ pub(crate) fn encode_with_checksum<T: Serialize>(position: u64, value: &T, size:
 }
 
 /// Verifies the checksum, and returns the bytes behind it.
-pub(crate) fn verify_checksum<'a>(what: &'static str, position: u64, stored: &'a [u8]) -> Result<&'a [u8], Error> {
-    let damaged = || Error::Damaged { what, detail: format!("the checksum at {position} is wrong") };
+pub(crate) fn verify_checksum<'a>(
+    what: &'static str,
+    position: u64,
+    stored: &'a [u8],
+) -> Result<&'a [u8], Error> {
+    let damaged =
+        || Error::Damaged { what, detail: format!("the checksum at {position} is wrong") };
     let (sum, bytes) = stored.split_first_chunk::<4>().ok_or_else(damaged)?;
     if u32::from_le_bytes(*sum) == checksum(position, bytes) { Ok(bytes) } else { Err(damaged()) }
 }

@@ -29,10 +29,15 @@ impl DataFolder {
             .open(&name)
             .map_err(Error::file(&name))?;
         if lock.try_lock().is_err() {
-            let pid = fs::read_to_string(&name).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0);
+            let pid = fs::read_to_string(&name)
+                .ok()
+                .and_then(|text| text.trim().parse().ok())
+                .unwrap_or(0);
             return Err(Error::InUse { path: path.to_owned(), pid });
         }
-        lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id())).map_err(Error::file(&name))?;
+        lock.set_len(0)
+            .and_then(|()| writeln!(lock, "{}", std::process::id()))
+            .map_err(Error::file(&name))?;
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
 

@@ -98,7 +98,11 @@ mod tests {
         let folder = root.path().join("state-1");
         let mut options = Options::default();
         options.create_if_missing(true);
-        let database = Arc::new(Database::new(DB::open(&options, &folder).unwrap(), folder.clone(), Expiry::default()));
+        let database = Arc::new(Database::new(
+            DB::open(&options, &folder).unwrap(),
+            folder.clone(),
+            Expiry::default(),
+        ));
         let user = database.clone();
         database.mark_obsolete();
         drop(database);

@@ -54,7 +54,9 @@ pub enum Error {
     },
     /// The log's database has met a damaged block and accepts no more writes. The next start finds out whether live records
     /// are damaged.
-    #[error("the log's database accepts no more writes ({why}); the next start rebuilds it from its live records")]
+    #[error(
+        "the log's database accepts no more writes ({why}); the next start rebuilds it from its live records"
+    )]
     Refused {
         /// RocksDB's message.
         why: String,
@@ -100,9 +102,10 @@ impl Error {
     pub(crate) fn duplicate(&self) -> Self {
         match self {
             Self::Database(error) => Self::Database(error.clone()),
-            Self::File { path, source } => {
-                Self::File { path: path.clone(), source: io::Error::new(source.kind(), source.to_string()) }
-            }
+            Self::File { path, source } => Self::File {
+                path: path.clone(),
+                source: io::Error::new(source.kind(), source.to_string()),
+            },
             Self::InUse { path, pid } => Self::InUse { path: path.clone(), pid: *pid },
             Self::UnknownVersion { what, found, supported } => {
                 Self::UnknownVersion { what, found: *found, supported: *supported }
@@ -110,7 +113,9 @@ impl Error {
             Self::Damaged { what, detail } => Self::Damaged { what, detail: detail.clone() },
             Self::WrongKey { revision } => Self::WrongKey { revision: *revision },
             Self::Refused { why } => Self::Refused { why: why.clone() },
-            Self::TailLost { end, acknowledged } => Self::TailLost { end: *end, acknowledged: *acknowledged },
+            Self::TailLost { end, acknowledged } => {
+                Self::TailLost { end: *end, acknowledged: *acknowledged }
+            }
         }
     }
 

@@ -11,8 +11,8 @@ use raft_state::object_history::{
 };
 use raft_state::{Revision, RevisionKey, StateDelta};
 use rocksdb::{
-    BlockBasedIndexType, BottommostLevelCompaction, CompactOptions, CompactionDecision, DB, DBCompactionStyle,
-    DBRawIterator, Options, ReadOptions, ReadTier, WriteBatch,
+    BlockBasedIndexType, BottommostLevelCompaction, CompactOptions, CompactionDecision, DB,
+    DBCompactionStyle, DBRawIterator, Options, ReadOptions, ReadTier, WriteBatch,
 };
 
 use crate::state_format::{HISTORY, META, VERSIONS, family, read_record, version_key};
@@ -78,7 +78,9 @@ impl Expiry {
     pub(crate) fn advance(&self, db: &DB) -> Result<(), Error> {
         let mut flushed = ReadOptions::default();
         flushed.set_read_tier(ReadTier::Persisted);
-        let Some(coverage) = db.get_cf_opt(family(db, META), COVERAGE_KEY, &flushed)? else { return Ok(()) };
+        let Some(coverage) = db.get_cf_opt(family(db, META), COVERAGE_KEY, &flushed)? else {
+            return Ok(());
+        };
         let floor = floor_in(&coverage).map_err(damaged)?;
         *self.hold_readers() = floor;
         Ok(db.delete_file_in_range_cf(family(db, HISTORY), change_key(0), change_key(floor))?)
@@ -130,7 +132,10 @@ impl<'a> StoredRows<'a> {
     }
 
     /// Calls a function with the rows. Its error is the database's, or else damage.
-    pub(crate) fn read<T>(mut self, read: impl FnOnce(&mut dyn Rows) -> Result<T, Unreadable>) -> Result<T, Error> {
+    pub(crate) fn read<T>(
+        mut self,
+        read: impl FnOnce(&mut dyn Rows) -> Result<T, Unreadable>,
+    ) -> Result<T, Error> {
         let result = read(&mut self);
         result.map_err(|unreadable| self.failure.unwrap_or_else(|| damaged(unreadable)))
     }
@@ -180,8 +185,10 @@ pub(crate) fn write(db: &DB, batch: &mut WriteBatch, delta: &StateDelta) -> Resu
     let stored = |at: RevisionKey| match delta.records.binary_search_by_key(&at, |(at, _)| *at) {
         Ok(index) => Ok(delta.records[index].1.clone()),
         Err(_) => {
-            let missing =
-                || Error::Damaged { what: "the state", detail: format!("version {} is missing", at.revision) };
+            let missing = || Error::Damaged {
+                what: "the state",
+                detail: format!("version {} is missing", at.revision),
+            };
             read_record(at, &db.get_cf(family(db, VERSIONS), version_key(at))?.ok_or_else(missing)?)
         }
     };

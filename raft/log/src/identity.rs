@@ -28,9 +28,14 @@ impl Identity {
     pub fn read(folder: &Path) -> Result<Option<Self>, Error> {
         let path = folder.join(FILE);
         match fs::read(&path) {
-            Ok(text) => Self::parse(&String::from_utf8_lossy(&text)).map(Some).ok_or_else(|| Error::Damaged {
-                what: "the identity of the data directory",
-                detail: format!("{} does not read `cluster`, `member`, `birth`, and their checksum", path.display()),
+            Ok(text) => Self::parse(&String::from_utf8_lossy(&text)).map(Some).ok_or_else(|| {
+                Error::Damaged {
+                    what: "the identity of the data directory",
+                    detail: format!(
+                        "{} does not read `cluster`, `member`, `birth`, and their checksum",
+                        path.display()
+                    ),
+                }
             }),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(Error::file(&path)(error)),
@@ -47,13 +52,15 @@ impl Identity {
 
     /// The text of the file. The checksum protects the id: with a wrong one this member would vote as another.
     fn text(&self) -> String {
-        let text = format!("cluster {}\nmember {}\nbirth {}\n", self.cluster, self.member, self.birth);
+        let text =
+            format!("cluster {}\nmember {}\nbirth {}\n", self.cluster, self.member, self.birth);
         let sum = crc32c::crc32c(text.as_bytes());
         format!("{text}checksum {sum:08x}\n")
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        let field =
+            |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         let identity = Self {
             cluster: field("cluster")?.to_owned(),
             member: field("member")?.parse().ok()?,

@@ -9,10 +9,14 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use planted_bugs::planted;
-use rocksdb::{DB, DBCompressionType, DBRecoveryMode, Direction, IteratorMode, Options, WriteBatch, WriteOptions};
+use rocksdb::{
+    DB, DBCompressionType, DBRecoveryMode, Direction, IteratorMode, Options, WriteBatch,
+    WriteOptions,
+};
 
 use crate::log_format::{
-    COMMITTED, FORMAT, PURGED, VOTE, WRITES, check_record, check_records, index_of, key, last_write, purge_mark,
+    COMMITTED, FORMAT, PURGED, VOTE, WRITES, check_record, check_records, index_of, key,
+    last_write, purge_mark,
 };
 use crate::scan::uncached_reads;
 use crate::tail_marker::TailMarker;
@@ -121,13 +125,18 @@ impl Log {
         // RocksDB syncs the files in its folder, but not the folder's own name.
         data_folder::sync(path)?;
         let recovered = Self::recover(&db)?;
-        let end = recovered.range.map(|(_, last)| last).or(recovered.purged.as_ref().map(|(i, _)| *i)).unwrap_or(0);
+        let end = recovered
+            .range
+            .map(|(_, last)| last)
+            .or(recovered.purged.as_ref().map(|(i, _)| *i))
+            .unwrap_or(0);
         if end < known.index {
             return Err(Error::TailLost { end, acknowledged: known.index });
         }
         let writes = last_write(&db)?;
         if writes < known.write {
-            let detail = format!("write {writes} is the last one, but write {} was synced", known.write);
+            let detail =
+                format!("write {writes} is the last one, but write {} was synced", known.write);
             return Err(Error::Damaged { what: "the log", detail });
         }
         let log = Self {
@@ -147,11 +156,16 @@ impl Log {
     fn recover(db: &DB) -> Result<RecoveredLog, Error> {
         let get = |key: &[u8]| -> Result<Option<Bytes>, Error> {
             let Some(stored) = db.get(key)? else { return Ok(None) };
-            Ok(Some(Bytes::copy_from_slice(codec::verify_checksum("a number of the log", 0, &stored)?)))
+            Ok(Some(Bytes::copy_from_slice(codec::verify_checksum(
+                "a number of the log",
+                0,
+                &stored,
+            )?)))
         };
         let purged = purge_mark(db)?;
         // Damage is then found at the start, not when a peer or apply reads a record.
-        let range = check_records(db, purged.as_ref().map_or(0, |(index, _)| *index), |_, _| Ok(()))?;
+        let range =
+            check_records(db, purged.as_ref().map_or(0, |(index, _)| *index), |_, _| Ok(()))?;
         let recovered = RecoveredLog {
             vote: get(VOTE)?,
             committed: get(COMMITTED)?,
@@ -181,7 +195,10 @@ impl Log {
     pub fn append(&self, records: &[(u64, Bytes)], committed: Option<&[u8]>, done: AppendCallback) {
         let mut batch = WriteBatch::default();
         let mut bytes = 0;
-        assert!(records.is_sorted_by(|a, b| a.0 + 1 == b.0), "the records of an append are not contiguous");
+        assert!(
+            records.is_sorted_by(|a, b| a.0 + 1 == b.0),
+            "the records of an append are not contiguous"
+        );
         for (index, record) in records {
             let last = self.last_index.swap(*index, Ordering::Relaxed);
             assert!(*index > last, "record {index} is appended to a log that ends at {last}");
@@ -224,7 +241,8 @@ impl Log {
             return Ok(());
         }
         self.sync_wal()?;
-        let last = waiting.iter().rev().find_map(|append| append.index.map(|index| (index, append.write)));
+        let last =
+            waiting.iter().rev().find_map(|append| append.index.map(|index| (index, append.write)));
         let Some((index, write)) = last else { return Ok(()) };
         lock(&self.tail).mark(index, write).map_err(Error::file(&self.folder))
     }
@@ -272,9 +290,16 @@ impl Log {
             let Some(index) = index_of(&found).filter(|index| *index < to) else { break };
             let expected = from + records.len() as u64;
             if index != expected {
-                return Err(Error::Damaged { what: "the log", detail: format!("record {expected} is missing") });
+                return Err(Error::Damaged {
+                    what: "the log",
+                    detail: format!("record {expected} is missing"),
+                });
             }
-            let record = Bytes::copy_from_slice(codec::verify_checksum("a record of the log", index, &stored)?);
+            let record = Bytes::copy_from_slice(codec::verify_checksum(
+                "a record of the log",
+                index,
+                &stored,
+            )?);
             bytes += record.len();
             if bytes > bytes_max && !records.is_empty() {
                 break;
@@ -292,7 +317,10 @@ impl Log {
     pub fn scan(&self, from: u64, bytes_max: u64) -> Result<(u64, Option<u64>), Error> {
         let mut bytes = 0;
         let mut next = None;
-        for item in self.db.iterator_opt(IteratorMode::From(&key(from), Direction::Forward), uncached_reads()) {
+        for item in self
+            .db
+            .iterator_opt(IteratorMode::From(&key(from), Direction::Forward), uncached_reads())
+        {
             let (found, stored) = item?;
             let Some(index) = index_of(&found) else { break };
             check_record(index, &stored, next)?;
@@ -394,7 +422,8 @@ mod tests {
     use super::*;
 
     fn append(log: &Log, indexes: std::ops::RangeInclusive<u64>) {
-        let records: Vec<(u64, Bytes)> = indexes.map(|i| (i, Bytes::from(format!("record {i}")))).collect();
+        let records: Vec<(u64, Bytes)> =
+            indexes.map(|i| (i, Bytes::from(format!("record {i}")))).collect();
         let (sender, done) = mpsc::channel();
         log.append(&records, None, Box::new(move |result| sender.send(result.is_ok()).unwrap()));
         assert!(done.try_recv().is_err(), "it is not synced yet");

@@ -50,7 +50,9 @@ pub(crate) fn check_records(
     let mut range: Option<(u64, u64)> = None;
     let mut rows = db.raw_iterator_opt(uncached_reads());
     rows.seek(key(purged + 1));
-    while let Some((index, stored)) = rows.item().and_then(|(found, stored)| Some((index_of(found)?, stored))) {
+    while let Some((index, stored)) =
+        rows.item().and_then(|(found, stored)| Some((index_of(found)?, stored)))
+    {
         check_record(index, stored, range.map(|(_, last)| last + 1))?;
         visit(index, stored)?;
         range = Some((range.map_or(index, |(first, _)| first), index));
@@ -65,7 +67,9 @@ pub(crate) fn check_record(index: u64, stored: &[u8], expected: Option<u64>) -> 
     codec::verify_checksum("a record of the log", index, stored)?;
     match expected.filter(|expected| *expected != index) {
         None => Ok(()),
-        Some(expected) => Err(Error::Damaged { what: "the log", detail: format!("record {expected} is missing") }),
+        Some(expected) => {
+            Err(Error::Damaged { what: "the log", detail: format!("record {expected} is missing") })
+        }
     }
 }
 
@@ -73,6 +77,7 @@ pub(crate) fn check_record(index: u64, stored: &[u8], expected: Option<u64>) -> 
 pub(crate) fn last_write(db: &DB) -> Result<u64, Error> {
     let Some(stored) = db.get(WRITES)? else { return Ok(0) };
     let bytes = codec::verify_checksum("the count of writes", 0, &stored)?;
-    let damaged = |_| Error::Damaged { what: "the count of writes", detail: "it is not a number".to_owned() };
+    let damaged =
+        |_| Error::Damaged { what: "the count of writes", detail: "it is not a number".to_owned() };
     bytes.try_into().map(u64::from_le_bytes).map_err(damaged)
 }

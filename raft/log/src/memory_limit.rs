@@ -14,5 +14,7 @@ pub fn set_memory_limit(bytes: u64) {
 
 /// The number of buffers of a kind: at least one that is filled and one that is emptied.
 pub(crate) fn buffers(max: u8) -> u8 {
-    u8::try_from(LIMIT_BYTES.load(Ordering::Relaxed) / BYTES_PER_BUFFER).unwrap_or(max).clamp(2, max)
+    u8::try_from(LIMIT_BYTES.load(Ordering::Relaxed) / BYTES_PER_BUFFER)
+        .unwrap_or(max)
+        .clamp(2, max)
 }

@@ -43,7 +43,8 @@ pub(crate) fn on_failed_write(folder: &Path, error: Error) -> Error {
 /// # Errors
 /// When live records are damaged, or the disk fails.
 pub(crate) fn run(folder: &Path, options: &Options) -> Result<(), Error> {
-    let (mark, database, new, old) = (folder.join(MARK), folder.join(DATABASE), folder.join(NEW), folder.join(OLD));
+    let (mark, database, new, old) =
+        (folder.join(MARK), folder.join(DATABASE), folder.join(NEW), folder.join(OLD));
     if !mark.exists() {
         return Ok(());
     }
@@ -63,7 +64,9 @@ pub(crate) fn run(folder: &Path, options: &Options) -> Result<(), Error> {
     remove(&old).map_err(Error::file(&old))?;
     fs::remove_file(&mark).map_err(Error::file(&mark))?;
     data_folder::sync(folder)?;
-    tracing::warn!("the log's database had damage in deleted records, and was rebuilt from its live records");
+    tracing::warn!(
+        "the log's database had damage in deleted records, and was rebuilt from its live records"
+    );
     Ok(())
 }
 
@@ -109,7 +112,8 @@ mod tests {
     const PURGED: u64 = 2000;
 
     fn append(log: &Log, indexes: impl IntoIterator<Item = u64>) -> Result<(), Error> {
-        let records: Vec<_> = indexes.into_iter().map(|i| (i, Bytes::from(vec![i as u8; 1000]))).collect();
+        let records: Vec<_> =
+            indexes.into_iter().map(|i| (i, Bytes::from(vec![i as u8; 1000]))).collect();
         let (sender, done) = mpsc::channel();
         log.append(&records, None, Box::new(move |result| sender.send(result).unwrap()));
         log.sync();
@@ -154,7 +158,10 @@ mod tests {
         let range = after.range.unwrap();
         assert!(range.0 == PURGED + 1 && range.1 > RECORDS, "{range:?}");
         let records = log.read(PURGED + 1, RECORDS + 1, usize::MAX).unwrap();
-        assert!(records.len() as u64 == RECORDS - PURGED && records.iter().all(|(i, r)| r[..] == [*i as u8; 1000]));
+        assert!(
+            records.len() as u64 == RECORDS - PURGED
+                && records.iter().all(|(i, r)| r[..] == [*i as u8; 1000])
+        );
         log.compact_tables();
         append(&log, [range.1 + 1]).unwrap();
         assert!(!folder.path().join(MARK).exists() && !folder.path().join(OLD).exists());

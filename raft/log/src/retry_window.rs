@@ -34,7 +34,12 @@ fn record_key(boot: u64, last: u64) -> [u8; 16] {
 
 impl StoredWindow {
     /// Writes the outcomes that a log entry adds, and deletes the records that it drops.
-    pub(crate) fn write(&mut self, batch: &mut WriteBatch, family: &ColumnFamily, delta: &StateDelta) {
+    pub(crate) fn write(
+        &mut self,
+        batch: &mut WriteBatch,
+        family: &ColumnFamily,
+        delta: &StateDelta,
+    ) {
         let mut remembered: BTreeMap<u64, BTreeMap<u64, &Outcome>> = BTreeMap::new();
         for (boot, sequence, outcome) in &delta.remembered {
             remembered.entry(*boot).or_default().insert(*sequence, outcome);
@@ -58,7 +63,11 @@ impl StoredWindow {
                 stored.records.pop_first();
                 batch.delete_cf(family, record_key(boot, last));
             }
-            batch.put_cf(family, boot.to_be_bytes(), codec::add_checksum(mark, &mark.to_be_bytes()));
+            batch.put_cf(
+                family,
+                boot.to_be_bytes(),
+                codec::add_checksum(mark, &mark.to_be_bytes()),
+            );
         }
     }
 
@@ -68,7 +77,9 @@ impl StoredWindow {
         for item in db.iterator_cf(family, IteratorMode::Start) {
             let (key, stored) = item?;
             match read(&key, &stored)? {
-                (boot, WindowRecord::Mark(mark)) => window.boots.entry(boot).or_default().low_water = mark,
+                (boot, WindowRecord::Mark(mark)) => {
+                    window.boots.entry(boot).or_default().low_water = mark
+                }
                 (boot, WindowRecord::Outcomes(last, outcomes)) => {
                     for (sequence, outcome) in outcomes {
                         state.load_outcome(boot, sequence, outcome);
@@ -95,10 +106,13 @@ pub(crate) enum WindowRecord {
 
 /// Decodes a record, and the boot that it belongs to.
 pub(crate) fn read(key: &[u8], stored: &[u8]) -> Result<(u64, WindowRecord), Error> {
-    let damaged = |detail: &str| Error::Damaged { what: "the retry window", detail: detail.to_owned() };
-    let boot = key.get(..8).and_then(number).ok_or_else(|| damaged("a key has the wrong length"))?;
+    let damaged =
+        |detail: &str| Error::Damaged { what: "the retry window", detail: detail.to_owned() };
+    let boot =
+        key.get(..8).and_then(number).ok_or_else(|| damaged("a key has the wrong length"))?;
     if key.len() == 8 {
-        let mark = stored.get(4..).and_then(number).ok_or_else(|| damaged("a mark of another length"))?;
+        let mark =
+            stored.get(4..).and_then(number).ok_or_else(|| damaged("a mark of another length"))?;
         codec::verify_checksum("a mark of the retry window", mark, stored)?;
         return Ok((boot, WindowRecord::Mark(mark)));
     }

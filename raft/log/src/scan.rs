@@ -58,7 +58,8 @@ fn scan(
                 return Ok(ScanStep { bytes, is_last: false });
             }
         }
-        *position = ScanPosition { family: position.family + 1, next: Vec::new(), hash: position.hash };
+        *position =
+            ScanPosition { family: position.family + 1, next: Vec::new(), hash: position.hash };
     }
     Ok(ScanStep { bytes, is_last: true })
 }
@@ -97,11 +98,13 @@ impl CheckpointReader {
     /// # Errors
     /// Those of [`StateStore::scan`], and when the hash is wrong.
     pub fn scan(&self, position: &mut ScanPosition, bytes_max: u64) -> Result<ScanStep, Error> {
-        let hash_of = |name: &str, key: &[u8], value: &[u8]| hash_contribution(&self.0, name, key, value);
+        let hash_of =
+            |name: &str, key: &[u8], value: &[u8]| hash_contribution(&self.0, name, key, value);
         let step = scan(&self.0, position, bytes_max, hash_of)?;
         let stored = read_applied_mark(&self.0)?.scalars.hash;
         if step.is_last && position.hash != stored {
-            let detail = format!("its live records have the hash {:032x}, not {stored:032x}", position.hash);
+            let detail =
+                format!("its live records have the hash {:032x}, not {stored:032x}", position.hash);
             return Err(Error::Damaged { what: "the state", detail });
         }
         Ok(step)
@@ -126,8 +129,8 @@ pub fn drop_page_cache(folder: &Path) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use raft_state::{
-        Action, Command, CommandId, Expect, ObjectCommand, Payload, RevisionKey, Scalars, SequencedCommand, StateDelta,
-        VersionRecord,
+        Action, Command, CommandId, Expect, ObjectCommand, Payload, RevisionKey, Scalars,
+        SequencedCommand, StateDelta, VersionRecord,
     };
     use tests_solo::TestKeyring;
 
@@ -154,13 +157,17 @@ mod tests {
                 scalars,
                 ..StateDelta::default()
             };
-            store.write(&delta, &LastApplied { index: revision, ..LastApplied::default() }).unwrap();
+            store
+                .write(&delta, &LastApplied { index: revision, ..LastApplied::default() })
+                .unwrap();
         }
         store.flush().unwrap();
         store
     }
 
-    fn through(mut scan: impl FnMut(&mut ScanPosition) -> Result<ScanStep, Error>) -> Result<u64, Error> {
+    fn through(
+        mut scan: impl FnMut(&mut ScanPosition) -> Result<ScanStep, Error>,
+    ) -> Result<u64, Error> {
         let (mut position, mut bytes) = (ScanPosition::default(), 0);
         loop {
             let step = scan(&mut position)?;
@@ -178,20 +185,27 @@ mod tests {
         let whole = through(|position| store.scan(position, u64::MAX)).unwrap();
         assert!(whole > 50_000, "{whole}");
         for size in [1, 999, 3000] {
-            assert_eq!(through(|position| store.scan(position, size)).unwrap(), whole, "in pieces of {size}");
+            assert_eq!(
+                through(|position| store.scan(position, size)).unwrap(),
+                whole,
+                "in pieces of {size}"
+            );
         }
     }
 
     #[tokio::test]
     async fn a_checkpoint_with_an_unknown_record_has_a_wrong_hash() {
         let folder = tempfile::tempdir().unwrap();
-        let (store, mut state, _) = StateStore::open(&folder.path().join("state"), Arc::new(TestKeyring)).unwrap();
+        let (store, mut state, _) =
+            StateStore::open(&folder.path().join("state"), Arc::new(TestKeyring)).unwrap();
         let mut sequence = 0;
         let mut run = |command: Command| {
             sequence += 1;
             let id = CommandId { boot: 1, sequence };
             let applied = state.apply(&[SequencedCommand { id, low_water: 0, command }]);
-            store.write(&applied.delta, &LastApplied { index: sequence, ..LastApplied::default() }).unwrap();
+            store
+                .write(&applied.delta, &LastApplied { index: sequence, ..LastApplied::default() })
+                .unwrap();
         };
         run(Command::LeaseGrant { id: 4, ttl_s: 10 });
         for number in 0..60 {
@@ -209,7 +223,8 @@ mod tests {
         let (sound, altered) = (folder.path().join("sound"), folder.path().join("altered"));
         store.checkpoint(&sound).unwrap();
         for size in [1, 500, u64::MAX] {
-            through(|position| CheckpointReader::open(&sound).unwrap().scan(position, size)).unwrap();
+            through(|position| CheckpointReader::open(&sound).unwrap().scan(position, size))
+                .unwrap();
         }
         // A version that is in its position and passes its checksum, and that nobody wrote.
         let record = VersionRecord {
@@ -227,7 +242,9 @@ mod tests {
         };
         store.write(&delta, &LastApplied { index: 900, ..LastApplied::default() }).unwrap();
         store.checkpoint(&altered).unwrap();
-        let error = through(|position| CheckpointReader::open(&altered).unwrap().scan(position, 500)).unwrap_err();
+        let error =
+            through(|position| CheckpointReader::open(&altered).unwrap().scan(position, 500))
+                .unwrap_err();
         assert!(error.is_damage() && error.to_string().contains("hash"), "{error}");
     }
 
@@ -246,7 +263,8 @@ mod tests {
         bytes[middle] ^= 0x10;
         fs::write(&table, bytes).unwrap();
         drop_page_cache(&copy).unwrap();
-        let error = through(|position| CheckpointReader::open(&copy).unwrap().scan(position, 5000)).unwrap_err();
+        let error = through(|position| CheckpointReader::open(&copy).unwrap().scan(position, 5000))
+            .unwrap_err();
         assert!(error.is_damage(), "{error}");
         // The state shares the file with its checkpoint.
         assert!(through(|position| store.scan(position, 5000)).is_err());

@@ -9,11 +9,13 @@ use raft_state::history::{ChangePage, History, StoredChange, StoredVersion, walk
 use raft_state::object_history::{HistoryTable, Rows};
 use raft_state::state_delta::bulk_deletion::BulkDeletion;
 use raft_state::store::BoxFuture;
-use raft_state::{Keyring, Revision, RevisionKey, Snapshot, State, StateDelta, VersionRecord, WatchCache};
+use raft_state::{
+    Keyring, Revision, RevisionKey, Snapshot, State, StateDelta, VersionRecord, WatchCache,
+};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    ColumnFamilyDescriptor, DB, DBCompressionType, Direction, FlushOptions, IteratorMode, Options, WriteBatch,
-    WriteOptions,
+    ColumnFamilyDescriptor, DB, DBCompressionType, Direction, FlushOptions, IteratorMode, Options,
+    WriteBatch, WriteOptions,
 };
 
 use crate::codec::number;
@@ -21,9 +23,10 @@ use crate::database::{self, Database};
 use crate::history_table::{self, Expiry, StoredRows};
 use crate::retry_window::StoredWindow;
 use crate::state_format::{
-    APPLIED, AppliedMark, CLEARED, FAMILIES, FORMAT, HISTORY, LAYOUT, LEASES, LastApplied, META, ROSTER, VERSIONS,
-    WINDOW, encoded_size, family, lease_position, parse_version_key, read_applied_mark, read_cluster_metadata,
-    read_lease, read_record, read_version, version_key, write_cluster_metadata,
+    APPLIED, AppliedMark, CLEARED, FAMILIES, FORMAT, HISTORY, LAYOUT, LEASES, LastApplied, META,
+    ROSTER, VERSIONS, WINDOW, encoded_size, family, lease_position, parse_version_key,
+    read_applied_mark, read_cluster_metadata, read_lease, read_record, read_version, version_key,
+    write_cluster_metadata,
 };
 use crate::{Error, codec, data_folder, version_reader, wal};
 
@@ -130,7 +133,10 @@ impl StateStore {
     ///
     /// # Errors
     /// When it is damaged, has another format, or is encrypted with other keys.
-    pub fn open(root: &Path, keyring: Arc<dyn Keyring>) -> Result<(Self, State, LastApplied), Error> {
+    pub fn open(
+        root: &Path,
+        keyring: Arc<dyn Keyring>,
+    ) -> Result<(Self, State, LastApplied), Error> {
         data_folder::make_folder(root)?;
         let number = current(root)?;
         remove_others(root, number)?;
@@ -178,20 +184,34 @@ impl StateStore {
     /// When the log index or the revision decreases.
     pub fn write(&self, delta: &StateDelta, applied: &LastApplied) -> Result<(), Error> {
         let next = (applied.index, delta.scalars.revision);
-        let last = std::mem::replace(&mut *self.last_written.lock().unwrap_or_else(PoisonError::into_inner), next);
-        assert!(next.0 >= last.0 && next.1 >= last.1, "index and revision of the state fall from {last:?} to {next:?}");
+        let last = std::mem::replace(
+            &mut *self.last_written.lock().unwrap_or_else(PoisonError::into_inner),
+            next,
+        );
+        assert!(
+            next.0 >= last.0 && next.1 >= last.1,
+            "index and revision of the state fall from {last:?} to {next:?}"
+        );
         let db = self.db();
         let (versions, meta) = (family(&db, VERSIONS), family(&db, META));
         // A batch that grows is copied again and again, into fresh pages each time.
-        let bytes = delta.records.iter().map(|(_, record)| encoded_size(record) + BESIDE_VERSION_BYTES).sum::<usize>();
+        let bytes = delta
+            .records
+            .iter()
+            .map(|(_, record)| encoded_size(record) + BESIDE_VERSION_BYTES)
+            .sum::<usize>();
         let mut batch = WriteBatch::with_capacity_bytes(bytes + BESIDE_VERSION_BYTES);
         let mut long_write = None;
         for (at, record) in delta.bulk_deletions.iter().flat_map(BulkDeletion::records) {
             put_version(&mut batch, versions, at, &record);
             if batch.size_in_bytes() >= TOMBSTONE_BATCH_BYTES {
                 // They count only with the applied mark, which is in the last batch.
-                long_write.get_or_insert_with(|| self.long_write.lock().unwrap_or_else(PoisonError::into_inner));
-                self.report_damage(db.write_opt(std::mem::take(&mut batch), &unlogged()).map_err(Error::from))?;
+                long_write.get_or_insert_with(|| {
+                    self.long_write.lock().unwrap_or_else(PoisonError::into_inner)
+                });
+                self.report_damage(
+                    db.write_opt(std::mem::take(&mut batch), &unlogged()).map_err(Error::from),
+                )?;
             }
         }
         for (at, record) in &delta.records {
@@ -212,7 +232,11 @@ impl StateStore {
             write_cluster_metadata(&mut batch, family(&db, ROSTER), change);
         }
         self.report_damage(history_table::write(&db, &mut batch, delta))?;
-        self.window.lock().unwrap_or_else(PoisonError::into_inner).write(&mut batch, family(&db, WINDOW), delta);
+        self.window.lock().unwrap_or_else(PoisonError::into_inner).write(
+            &mut batch,
+            family(&db, WINDOW),
+            delta,
+        );
         let mark = AppliedMark { applied: applied.clone(), scalars: delta.scalars };
         batch.put_cf(meta, APPLIED, codec::add_checksum(0, &codec::encode(&mark)));
         let _held = (!delta.history.purged.is_empty()).then(|| db.expiry.hold_readers());
@@ -337,7 +361,11 @@ impl StateStore {
     ///
     /// # Errors
     /// Those of [`StateStore::verify`].
-    pub fn verify_beside(&self, path: &Path, keyring: Arc<dyn Keyring>) -> Result<VerifiedCheckpoint, Error> {
+    pub fn verify_beside(
+        &self,
+        path: &Path,
+        keyring: Arc<dyn Keyring>,
+    ) -> Result<VerifiedCheckpoint, Error> {
         let live = self.live.lock().unwrap_or_else(PoisonError::into_inner);
         let snapshot = live.upgrade().map(|cache| cache.snapshot()).unwrap_or_default();
         VerifiedCheckpoint::load(path, keyring, &snapshot)
@@ -347,7 +375,11 @@ impl StateStore {
     ///
     /// # Errors
     /// When the disk fails. The old state stays.
-    pub fn install(&self, received: &Path, checkpoint: VerifiedCheckpoint) -> Result<(State, LastApplied), Error> {
+    pub fn install(
+        &self,
+        received: &Path,
+        checkpoint: VerifiedCheckpoint,
+    ) -> Result<(State, LastApplied), Error> {
         let VerifiedCheckpoint(Loaded { state, applied, window }) = checkpoint;
         let next = current(&self.root)? + 1;
         let path = folder_of(&self.root, next);
@@ -358,7 +390,10 @@ impl StateStore {
         data_folder::sync(&self.root)?;
         let db = open_database(&path)?;
         data_folder::replace(&self.root.join("current"), text_of_current(next).as_bytes())?;
-        let old = std::mem::replace(&mut *self.db.write().unwrap_or_else(PoisonError::into_inner), Arc::new(db));
+        let old = std::mem::replace(
+            &mut *self.db.write().unwrap_or_else(PoisonError::into_inner),
+            Arc::new(db),
+        );
         *self.window.lock().unwrap_or_else(PoisonError::into_inner) = window;
         *self.last_written.lock().unwrap_or_else(PoisonError::into_inner) =
             (applied.index, state.snapshot().revision());
@@ -395,7 +430,9 @@ impl VerifiedCheckpoint {
 
 impl std::fmt::Debug for VerifiedCheckpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("VerifiedCheckpoint").field("applied", self.applied()).finish_non_exhaustive()
+        f.debug_struct("VerifiedCheckpoint")
+            .field("applied", self.applied())
+            .finish_non_exhaustive()
     }
 }
 
@@ -409,7 +446,10 @@ fn open_read_only(path: &Path, options: &Options) -> Result<DB, Error> {
     let db = DB::open_cf_for_read_only(options, path, FAMILIES, false)?;
     match db.get_cf(family(&db, META), FORMAT)? {
         Some(found) if found == [LAYOUT] => Ok(db),
-        None => Err(Error::Damaged { what: "the snapshot", detail: "it has no format version".to_owned() }),
+        None => Err(Error::Damaged {
+            what: "the snapshot",
+            detail: "it has no format version".to_owned(),
+        }),
         Some(found) => {
             let found = found.first().copied().unwrap_or(0);
             Err(Error::UnknownVersion { what: "the snapshot", found, supported: LAYOUT })
@@ -417,8 +457,17 @@ fn open_read_only(path: &Path, options: &Options) -> Result<DB, Error> {
     }
 }
 
-fn put_version(batch: &mut WriteBatch, versions: &rocksdb::ColumnFamily, at: RevisionKey, record: &VersionRecord) {
-    batch.put_cf(versions, version_key(at), codec::encode_with_checksum(at.revision, record, encoded_size(record)));
+fn put_version(
+    batch: &mut WriteBatch,
+    versions: &rocksdb::ColumnFamily,
+    at: RevisionKey,
+    record: &VersionRecord,
+) {
+    batch.put_cf(
+        versions,
+        version_key(at),
+        codec::encode_with_checksum(at.revision, record, encoded_size(record)),
+    );
 }
 
 /// Removes what a crash has left of a bulk deletion. The log still has its entry.
@@ -532,14 +581,20 @@ impl History for StateStore {
         Box::pin(self.read_history(move |db| page(db, first, max)))
     }
 
-    fn versions_at(&self, later: Vec<RevisionKey>, revision: Revision) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
+    fn versions_at(
+        &self,
+        later: Vec<RevisionKey>,
+        revision: Revision,
+    ) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
         Box::pin(self.read_history(move |db| {
             let get = |at| {
                 let stored = db.get_pinned_cf(family(db, VERSIONS), version_key(at))?;
                 stored.map(|stored| read_record(at, &stored)).transpose()
             };
             let mut failure = None;
-            let found = walk_back(&later, revision, |at| get(at).map_err(|error| failure = Some(error)).ok()?);
+            let found = walk_back(&later, revision, |at| {
+                get(at).map_err(|error| failure = Some(error)).ok()?
+            });
             failure.map_or(Ok(found), Err)
         }))
     }
@@ -547,7 +602,10 @@ impl History for StateStore {
 
 impl StateStore {
     /// Reads on a blocking thread. After a failure it never returns, because an empty result would mean that there is no history.
-    async fn read_history<T: Send + 'static>(&self, read: impl FnOnce(&DB) -> Result<T, Error> + Send + 'static) -> T {
+    async fn read_history<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&DB) -> Result<T, Error> + Send + 'static,
+    ) -> T {
         let db = self.db();
         match tokio::task::spawn_blocking(move || read(&db)).await {
             Ok(Ok(found)) => return found,
@@ -576,7 +634,9 @@ fn page(db: &DB, first: RevisionKey, max: usize) -> Result<ChangePage, Error> {
     // The length and the size of the page before its last revision.
     let mut whole_len = 0;
     let mut whole_bytes = 0;
-    for item in db.iterator_cf(versions, IteratorMode::From(&version_key(first), Direction::Forward)) {
+    for item in
+        db.iterator_cf(versions, IteratorMode::From(&version_key(first), Direction::Forward))
+    {
         let (key, stored) = item?;
         let Some(at) = parse_version_key(&key) else { break };
         if page.last().is_some_and(|last| at.revision > last.at.revision) {
@@ -635,7 +695,8 @@ mod tests {
         .unwrap();
         let is_reported = Arc::new(AtomicBool::new(false));
         let flag = is_reported.clone();
-        store.on_unreadable(Box::new(move |error| flag.store(error.is_damage(), Ordering::Release)));
+        store
+            .on_unreadable(Box::new(move |error| flag.store(error.is_damage(), Ordering::Release)));
         let mut reading = store.page(RevisionKey::after(1), 10);
         while !is_reported.load(Ordering::Acquire) {
             let page = tokio::time::timeout(Duration::from_millis(1), &mut reading).await;

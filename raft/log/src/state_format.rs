@@ -1,6 +1,8 @@
 //! The format of the state's database: column families, keys, and records with checksums.
 
-use raft_state::{ClusterMetadataChange, JoinToken, Lease, Payload, RevisionKey, Scalars, VersionRecord};
+use raft_state::{
+    ClusterMetadataChange, JoinToken, Lease, Payload, RevisionKey, Scalars, VersionRecord,
+};
 use rocksdb::{DB, WriteBatch};
 use serde::{Deserialize, Serialize};
 
@@ -71,7 +73,10 @@ pub(crate) fn version_key(at: RevisionKey) -> [u8; 12] {
 /// The inverse of [`version_key`].
 pub(crate) fn parse_version_key(key: &[u8]) -> Option<RevisionKey> {
     let (revision, sub) = key.split_at_checked(8)?;
-    Some(RevisionKey { revision: number(revision)?, sub: sub.try_into().ok().map(u32::from_be_bytes)? })
+    Some(RevisionKey {
+        revision: number(revision)?,
+        sub: sub.try_into().ok().map(u32::from_be_bytes)?,
+    })
 }
 
 /// The position that the checksum of a lease covers: its id.
@@ -88,19 +93,31 @@ pub(crate) fn read_record<'a, B: Deserialize<'a>>(
     at: RevisionKey,
     stored: &'a [u8],
 ) -> Result<VersionRecord<B>, Error> {
-    codec::decode("a stored version", codec::verify_checksum("a stored version", at.revision, stored)?)
+    codec::decode(
+        "a stored version",
+        codec::verify_checksum("a stored version", at.revision, stored)?,
+    )
 }
 
-pub(crate) fn read_version<'a>(key: &[u8], stored: &'a [u8]) -> Result<(RevisionKey, VersionRecord<&'a [u8]>), Error> {
-    let at = parse_version_key(key)
-        .ok_or_else(|| Error::Damaged { what: "the state", detail: "a version without a revision".to_owned() })?;
+pub(crate) fn read_version<'a>(
+    key: &[u8],
+    stored: &'a [u8],
+) -> Result<(RevisionKey, VersionRecord<&'a [u8]>), Error> {
+    let at = parse_version_key(key).ok_or_else(|| Error::Damaged {
+        what: "the state",
+        detail: "a version without a revision".to_owned(),
+    })?;
     Ok((at, read_record(at, stored)?))
 }
 
 pub(crate) fn read_lease(key: &[u8], stored: &[u8]) -> Result<(i64, Lease), Error> {
-    let damaged = || Error::Damaged { what: "a lease", detail: "a key has the wrong length".to_owned() };
+    let damaged =
+        || Error::Damaged { what: "a lease", detail: "a key has the wrong length".to_owned() };
     let id = number(key).ok_or_else(damaged)?.cast_signed();
-    Ok((id, codec::decode("a lease", codec::verify_checksum("a lease", lease_position(id), stored)?)?))
+    Ok((
+        id,
+        codec::decode("a lease", codec::verify_checksum("a lease", lease_position(id), stored)?)?,
+    ))
 }
 
 fn decode_applied_mark(stored: &[u8]) -> Result<AppliedMark, Error> {
@@ -122,7 +139,12 @@ pub(crate) fn check_record(family: &str, key: &[u8], value: &[u8]) -> Result<(),
 
 /// The contribution of a record to the hash of the live records, in a database that does not change: its digest, less that of
 /// the version that it supersedes.
-pub(crate) fn hash_contribution(db: &DB, name: &str, key: &[u8], value: &[u8]) -> Result<u128, Error> {
+pub(crate) fn hash_contribution(
+    db: &DB,
+    name: &str,
+    key: &[u8],
+    value: &[u8],
+) -> Result<u128, Error> {
     match name {
         LEASES => read_lease(key, value).map(|(id, lease)| lease.digest(id)),
         VERSIONS => {
@@ -130,8 +152,11 @@ pub(crate) fn hash_contribution(db: &DB, name: &str, key: &[u8], value: &[u8]) -
             let own = record.digest(at.revision).unwrap_or(0);
             let Some(previous) = record.previous else { return Ok(own) };
             // A version that compaction has deleted contributes nothing of its own.
-            let Some(stored) = db.get_cf(family(db, VERSIONS), version_key(previous))? else { return Ok(own) };
-            let superseded = read_record::<&[u8]>(previous, &stored)?.digest(previous.revision).unwrap_or(0);
+            let Some(stored) = db.get_cf(family(db, VERSIONS), version_key(previous))? else {
+                return Ok(own);
+            };
+            let superseded =
+                read_record::<&[u8]>(previous, &stored)?.digest(previous.revision).unwrap_or(0);
             Ok(own.wrapping_sub(superseded))
         }
         _ => Ok(0),
@@ -153,20 +178,31 @@ pub(crate) fn write_cluster_metadata(
     family: &rocksdb::ColumnFamily,
     change: &ClusterMetadataChange,
 ) {
-    let put =
-        |batch: &mut WriteBatch, key: &[u8], value: &[u8]| batch.put_cf(family, key, codec::add_checksum(0, value));
+    let put = |batch: &mut WriteBatch, key: &[u8], value: &[u8]| {
+        batch.put_cf(family, key, codec::add_checksum(0, value))
+    };
     match change {
         ClusterMetadataChange::LastId(id) => put(batch, &[LAST_ID], &id.to_be_bytes()),
-        ClusterMetadataChange::Retired(id) => put(batch, &[&[RETIRED][..], &id.to_be_bytes()].concat(), &[]),
+        ClusterMetadataChange::Retired(id) => {
+            put(batch, &[&[RETIRED][..], &id.to_be_bytes()].concat(), &[])
+        }
         ClusterMetadataChange::Token(id, Some(token)) => {
             put(batch, &[&[TOKEN][..], id.as_bytes()].concat(), &codec::encode(token));
         }
-        ClusterMetadataChange::Token(id, None) => batch.delete_cf(family, [&[TOKEN][..], id.as_bytes()].concat()),
+        ClusterMetadataChange::Token(id, None) => {
+            batch.delete_cf(family, [&[TOKEN][..], id.as_bytes()].concat())
+        }
     }
 }
 
-pub(crate) fn read_cluster_metadata(key: &[u8], stored: &[u8]) -> Result<ClusterMetadataChange, Error> {
-    let damaged = || Error::Damaged { what: "the cluster metadata", detail: "a key has the wrong format".to_owned() };
+pub(crate) fn read_cluster_metadata(
+    key: &[u8],
+    stored: &[u8],
+) -> Result<ClusterMetadataChange, Error> {
+    let damaged = || Error::Damaged {
+        what: "the cluster metadata",
+        detail: "a key has the wrong format".to_owned(),
+    };
     let value = codec::verify_checksum("the cluster metadata", 0, stored)?;
     match key.split_first().ok_or_else(damaged)? {
         (&LAST_ID, []) => Ok(ClusterMetadataChange::LastId(number(value).ok_or_else(damaged)?)),

@@ -58,7 +58,8 @@ impl SyncedPosition {
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut numbers = bytes.chunks_exact(8).filter_map(|bytes| bytes.try_into().ok().map(u64::from_le_bytes));
+        let mut numbers =
+            bytes.chunks_exact(8).filter_map(|bytes| bytes.try_into().ok().map(u64::from_le_bytes));
         Some(Self { turn: numbers.next()?, index: numbers.next()?, write: numbers.next()? })
     }
 
@@ -98,9 +99,20 @@ impl TailMarker {
         let (sync_requests, requests) = mpsc::sync_channel(1);
         let shared = file.try_clone().map_err(Error::file(path))?;
         let sync = move || requests.iter().try_for_each(|()| shared.sync_data());
-        let syncer =
-            std::thread::Builder::new().name("tail-marker".to_owned()).spawn(sync).map_err(Error::file(path))?;
-        Ok((Self { file, sync_requests, syncer: Some(syncer), sync_requested: Instant::now(), position }, position))
+        let syncer = std::thread::Builder::new()
+            .name("tail-marker".to_owned())
+            .spawn(sync)
+            .map_err(Error::file(path))?;
+        Ok((
+            Self {
+                file,
+                sync_requests,
+                syncer: Some(syncer),
+                sync_requested: Instant::now(),
+                position,
+            },
+            position,
+        ))
     }
 
     /// Records that the log is synced up to an index and a write.
@@ -142,7 +154,8 @@ impl TailMarker {
             return Ok(());
         }
         let failure = self.syncer.take().and_then(|syncer| syncer.join().ok()?.err());
-        Err(failure.unwrap_or_else(|| std::io::Error::other("an earlier sync of the tail marker failed")))
+        Err(failure
+            .unwrap_or_else(|| std::io::Error::other("an earlier sync of the tail marker failed")))
     }
 }
 

@@ -6,7 +6,10 @@ use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 
-use raft_state::{Entry, IndexedVersion, Keyring, Payload, Refusal, Revision, RevisionKey, Siblings, Snapshot, State};
+use raft_state::{
+    Entry, IndexedVersion, Keyring, Payload, Refusal, Revision, RevisionKey, Siblings, Snapshot,
+    State,
+};
 use rocksdb::DB;
 use rustix::fs::{Advice, fadvise};
 
@@ -64,9 +67,11 @@ pub(crate) fn load_all(db: &DB, state: &mut State, live: &Snapshot) -> Result<()
     std::thread::scope(|scope| {
         let mut readers = Vec::new();
         for first in 0..count {
-            let (sender, batches) = mpsc::sync_channel(memory_limit::buffers(BATCHES_AHEAD_MAX).into());
+            let (sender, batches) =
+                mpsc::sync_channel(memory_limit::buffers(BATCHES_AHEAD_MAX).into());
             let work = move || {
-                let mut reader = Reader { db, keyring, live, siblings: Siblings::default(), batches: sender };
+                let mut reader =
+                    Reader { db, keyring, live, siblings: Siblings::default(), batches: sender };
                 let mut own = (first..stretches.len()).step_by(count);
                 own.all(|at| {
                     stretches.get(at + count).into_iter().for_each(Stretch::prefetch);
@@ -74,7 +79,8 @@ pub(crate) fn load_all(db: &DB, state: &mut State, live: &Snapshot) -> Result<()
                     reader.read(stretches[at].start, end)
                 })
             };
-            let reader = std::thread::Builder::new().name("load".to_owned()).spawn_scoped(scope, work);
+            let reader =
+                std::thread::Builder::new().name("load".to_owned()).spawn_scoped(scope, work);
             reader.map_err(Error::file(db.path()))?;
             readers.push(batches);
         }
@@ -107,7 +113,9 @@ fn stretches(db: &DB) -> Result<Vec<Stretch>, Error> {
     let mut stretches = vec![Stretch { start: 0, table: None }];
     for table in db.live_files()?.iter().filter(|table| table.column_family_name == VERSIONS) {
         let revision = |key: &Option<Vec<u8>>| Some(parse_version_key(key.as_ref()?)?.revision);
-        let Some((first, last)) = revision(&table.start_key).zip(revision(&table.end_key)) else { continue };
+        let Some((first, last)) = revision(&table.start_key).zip(revision(&table.end_key)) else {
+            continue;
+        };
         let parts = (table.size as u64).div_ceil(STRETCH_BYTES);
         let path = db.path().join(table.name.trim_start_matches('/'));
         stretches.extend((0..parts).map(|part| Stretch {
@@ -149,7 +157,9 @@ impl Reader<'_> {
                 let (at, record) = read_version(key, stored)?;
                 versions.push(match Entry::from_record(at, &record, *keyring) {
                     Some(entry) => Version::Put(match live.get(&entry.key) {
-                        Some(known) if **known == entry && known.value() == entry.value() => known.clone(),
+                        Some(known) if **known == entry && known.value() == entry.value() => {
+                            known.clone()
+                        }
                         _ => siblings.share(entry),
                     }),
                     None if record.payload.is_none() => Version::Deletion(
@@ -160,7 +170,8 @@ impl Reader<'_> {
                         return Err(Error::WrongKey { revision: at.revision });
                     }
                     None => {
-                        let detail = format!("revision {}: {}", at.revision, Refusal::NotDecryptable);
+                        let detail =
+                            format!("revision {}: {}", at.revision, Refusal::NotDecryptable);
                         return Err(Error::Damaged { what: "the state", detail });
                     }
                 });

@@ -151,7 +151,8 @@ struct PhysicalRecord<'a> {
 impl<'a> PhysicalRecord<'a> {
     fn at(block: &'a [u8], at: usize) -> Option<Self> {
         let start = block.get(at..at + HEADER)?;
-        let (sum, length, kind) = (&start[..4], usize::from(start[4]) | usize::from(start[5]) << 8, start[6]);
+        let (sum, length, kind) =
+            (&start[..4], usize::from(start[4]) | usize::from(start[5]) << 8, start[6]);
         let header = if LONG_TYPES.contains(&kind) { LONG_HEADER } else { HEADER };
         let end = at + header + length;
         Some(Self { header, sum, covered: block.get(at + 6..end), end })
@@ -188,7 +189,11 @@ mod tests {
         for index in 1..=200 {
             let (sender, done) = mpsc::channel();
             let record = Bytes::from(vec![index as u8; 1000]);
-            log.append(&[(index, record)], None, Box::new(move |result| sender.send(result.is_ok()).unwrap()));
+            log.append(
+                &[(index, record)],
+                None,
+                Box::new(move |result| sender.send(result.is_ok()).unwrap()),
+            );
             log.sync();
             assert!(done.recv().unwrap());
         }
@@ -213,7 +218,12 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = written(folder.path());
         for path in wal_files(&folder.path().join("rocksdb")).unwrap() {
-            assert_eq!(check_file(&path).unwrap(), fs::metadata(&path).unwrap().len(), "{}", path.display());
+            assert_eq!(
+                check_file(&path).unwrap(),
+                fs::metadata(&path).unwrap().len(),
+                "{}",
+                path.display()
+            );
         }
         let whole = fs::read(&path).unwrap();
         assert!(whole.len() > 3 * BLOCK, "{}", whole.len());

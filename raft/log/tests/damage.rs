@@ -13,7 +13,10 @@ use std::sync::{Arc, mpsc};
 use bytes::Bytes;
 use raft_log::{LastApplied, Log, RecoveredLog, StateStore};
 use raft_state::history::History;
-use raft_state::{Action, Command, CommandId, Expect, ObjectCommand, Payload, RevisionKey, SequencedCommand, State};
+use raft_state::{
+    Action, Command, CommandId, Expect, ObjectCommand, Payload, RevisionKey, SequencedCommand,
+    State,
+};
 use tests_solo::TestKeyring;
 
 const FAULTS: usize = 1000;
@@ -45,19 +48,28 @@ fn command(number: u64) -> SequencedCommand {
         1 => Command::OpenEpoch { holder: 1 },
         _ => Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action }),
     };
-    SequencedCommand { id: CommandId { boot: 3, sequence: number + 1 }, low_water: number.saturating_sub(5), command }
+    SequencedCommand {
+        id: CommandId { boot: 3, sequence: number + 1 },
+        low_water: number.saturating_sub(5),
+        command,
+    }
 }
 
 /// Fills the log and reopens it half-way, so that records are in tables and in the write-ahead log.
 fn fill_log(folder: &Path) -> (Vec<(u64, Bytes)>, RecoveredLog) {
-    let record =
-        |index: u64| (index, Bytes::from(format!("record {index} {}", "r".repeat((index as usize * 13) % 500))));
+    let record = |index: u64| {
+        (index, Bytes::from(format!("record {index} {}", "r".repeat((index as usize * 13) % 500))))
+    };
     for half in [1..=RECORDS / 2, RECORDS / 2 + 1..=RECORDS] {
         let (log, _) = Log::open(folder).unwrap();
         log.save_vote(format!("vote {}", half.start()).as_bytes()).unwrap();
         for index in half {
             let (sender, done) = mpsc::channel();
-            log.append(&[record(index)], None, Box::new(move |result| sender.send(result.is_ok()).unwrap()));
+            log.append(
+                &[record(index)],
+                None,
+                Box::new(move |result| sender.send(result.is_ok()).unwrap()),
+            );
             log.sync();
             assert!(done.recv().unwrap());
         }
@@ -182,12 +194,20 @@ fn judge_log(folder: &Path, truth: &Truth) -> FaultEffect {
     FaultEffect::Harmless
 }
 
-async fn judge_state(opened: Result<(StateStore, State, LastApplied), raft_log::Error>, truth: &Truth) -> FaultEffect {
+async fn judge_state(
+    opened: Result<(StateStore, State, LastApplied), raft_log::Error>,
+    truth: &Truth,
+) -> FaultEffect {
     let (store, state, applied) = match opened {
         Ok(opened) => opened,
         Err(error) => return detected(&error),
     };
-    assert_eq!(Some(&state.state_hash()), truth.hashes.get(&applied.index), "at index {}", applied.index);
+    assert_eq!(
+        Some(&state.state_hash()),
+        truth.hashes.get(&applied.index),
+        "at index {}",
+        applied.index
+    );
     if applied != truth.applied {
         assert!(applied.index < truth.applied.index);
         // `raft/node/src/repair/rebuild.rs` refuses one that the log does not reach back to.
@@ -197,10 +217,14 @@ async fn judge_state(opened: Result<(StateStore, State, LastApplied), raft_log::
     FaultEffect::Harmless
 }
 
-fn install(received: &Path, root: &Path) -> Result<(StateStore, State, LastApplied), raft_log::Error> {
+fn install(
+    received: &Path,
+    root: &Path,
+) -> Result<(StateStore, State, LastApplied), raft_log::Error> {
     StateStore::inspect(received)?;
     let (store, ..) = StateStore::open(root, Arc::new(TestKeyring))?;
-    let (state, applied) = store.install(received, StateStore::verify(received, Arc::new(TestKeyring))?)?;
+    let (state, applied) =
+        store.install(received, StateStore::verify(received, Arc::new(TestKeyring))?)?;
     Ok((store, state, applied))
 }
 
@@ -214,7 +238,12 @@ fn prepare(folder: &Path) -> Truth {
     Truth { records, recovered, hashes, applied, history }
 }
 
-fn one(folder: &Path, truth: &Truth, victims: &[(PathBuf, u64)], random: &mut Random) -> FaultEffect {
+fn one(
+    folder: &Path,
+    truth: &Truth,
+    victims: &[(PathBuf, u64)],
+    random: &mut Random,
+) -> FaultEffect {
     // In proportion to their size, with a minimum for small files.
     let weight = |bytes: u64| bytes.min(20_000) + 500;
     let mut at = random.below(victims.iter().map(|(_, bytes)| weight(*bytes)).sum());
@@ -231,18 +260,23 @@ fn one(folder: &Path, truth: &Truth, victims: &[(PathBuf, u64)], random: &mut Ra
         0..7 => Fault::Flip { byte: random.below(*bytes), bit: random.below(8) as u32 },
         _ => Fault::Cut { at: random.below(*bytes) },
     };
-    let part = victim.strip_prefix(folder).unwrap().components().next().unwrap().as_os_str().to_owned();
+    let part =
+        victim.strip_prefix(folder).unwrap().components().next().unwrap().as_os_str().to_owned();
     let copied = tempfile::tempdir().unwrap();
     let from = folder.join(&part);
     let to = copied.path().join(&part);
-    let name = format!("{fault:?} of {bytes} bytes in {}", victim.strip_prefix(folder).unwrap().display());
+    let name =
+        format!("{fault:?} of {bytes} bytes in {}", victim.strip_prefix(folder).unwrap().display());
     copy(&from, &to, victim, fault);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let judged = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| match part.to_str().unwrap() {
-        "log" => judge_log(&to, truth),
-        "state" => runtime.block_on(judge_state(StateStore::open(&to, Arc::new(TestKeyring)), truth)),
-        _ => runtime.block_on(judge_state(install(&to, &copied.path().join("root")), truth)),
-    }));
+    let judged =
+        std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| match part.to_str().unwrap() {
+            "log" => judge_log(&to, truth),
+            "state" => {
+                runtime.block_on(judge_state(StateStore::open(&to, Arc::new(TestKeyring)), truth))
+            }
+            _ => runtime.block_on(judge_state(install(&to, &copied.path().join("root")), truth)),
+        }));
     match judged {
         Ok(effect) => effect,
         Err(_) => panic!("{name}: wrong data was served"),
@@ -251,7 +285,10 @@ fn one(folder: &Path, truth: &Truth, victims: &[(PathBuf, u64)], random: &mut Ra
 
 /// Injects `faults` faults and counts their effects.
 fn run(faults: usize) {
-    let seed = std::env::var("TRIREME_DAMAGE_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(20_261_127);
+    let seed = std::env::var("TRIREME_DAMAGE_SEED")
+        .ok()
+        .and_then(|seed| seed.parse().ok())
+        .unwrap_or(20_261_127);
     let prepared = tempfile::tempdir().unwrap();
     let truth = prepare(prepared.path());
     let mut victims = Vec::new();
@@ -282,7 +319,9 @@ fn run(faults: usize) {
         let threads: Vec<_> = (0..2).map(|_| scope.spawn(work)).collect();
         let mut all = BTreeMap::<&str, usize>::new();
         for thread in threads {
-            for (name, count) in thread.join().unwrap_or_else(|_| panic!("replay with TRIREME_DAMAGE_SEED={seed}")) {
+            for (name, count) in
+                thread.join().unwrap_or_else(|_| panic!("replay with TRIREME_DAMAGE_SEED={seed}"))
+            {
                 *all.entry(name).or_default() += count;
             }
         }

@@ -9,8 +9,8 @@ use raft_log::{LastApplied, StateStore};
 use raft_state::store::PastRead;
 use raft_state::txn::{Delete, Op, OpResponses, Put, RangeRead, Sort};
 use raft_state::{
-    ApplyResult, ClusterSetting, Command, CommandId, History, KeyRange, Outcome, Refusal, RevisionKey,
-    SequencedCommand, State, StateDelta, Txn, WatchCache,
+    ApplyResult, ClusterSetting, Command, CommandId, History, KeyRange, Outcome, Refusal,
+    RevisionKey, SequencedCommand, State, StateDelta, Txn, WatchCache,
 };
 use tests_solo::TestKeyring;
 
@@ -81,11 +81,16 @@ impl Member {
     fn apply(&mut self, command: Command, is_awaited: bool) -> ApplyResult {
         self.index += 1;
         let id = CommandId { boot: 1, sequence: self.index };
-        self.state.apply_for(&[SequencedCommand { id, low_water: self.index - 1, command }], &|_| is_awaited)
+        self.state
+            .apply_for(&[SequencedCommand { id, low_water: self.index - 1, command }], &|_| {
+                is_awaited
+            })
     }
 
     fn write(&self, delta: &StateDelta) {
-        self.store.write(delta, &LastApplied { index: self.index, ..LastApplied::default() }).unwrap();
+        self.store
+            .write(delta, &LastApplied { index: self.index, ..LastApplied::default() })
+            .unwrap();
     }
 
     fn run(&mut self, command: Command) -> Outcome {
@@ -135,8 +140,12 @@ async fn deleting_everything_takes_bounded_memory() {
         assert!(member.state.size_bytes() < 1000);
 
         for _ in 0..2 {
-            let past = member.cache.read_past(&PastRead::of(jobs(), before.revision())).await.unwrap();
-            assert!(past.snapshot.between(&jobs()).eq(before.between(&jobs())), "the index has dropped these keys");
+            let past =
+                member.cache.read_past(&PastRead::of(jobs(), before.revision())).await.unwrap();
+            assert!(
+                past.snapshot.between(&jobs()).eq(before.between(&jobs())),
+                "the index has dropped these keys"
+            );
             member = member.restart(root.path());
         }
     }
@@ -150,7 +159,8 @@ async fn a_watch_takes_a_large_revision_in_parts() {
     member.run(txn(vec![put("before")]));
     member.run(txn(vec![put("first"), delete_jobs(), put("last")]));
     member.run(txn(vec![put("after")]));
-    let large = ["first".to_owned()].into_iter().chain((0..3000).map(key)).chain(["last".to_owned()]);
+    let large =
+        ["first".to_owned()].into_iter().chain((0..3000).map(key)).chain(["last".to_owned()]);
     let mut all = vec![(start + 1, 0, "before".to_owned())];
     all.extend(large.zip(0..).map(|(key, sub)| (start + 2, sub, key)));
     all.push((start + 3, 0, "after".to_owned()));
@@ -177,14 +187,21 @@ async fn a_refused_or_interrupted_bulk_deletion_changes_nothing() {
     let root = tempfile::tempdir().unwrap();
     let mut member = Member::filled(root.path(), 3000);
     let before = member.state.snapshot();
-    assert_eq!(member.run(txn(vec![delete_jobs(), put(&key(9))])), Outcome::Refused(Refusal::DuplicateKey));
+    assert_eq!(
+        member.run(txn(vec![delete_jobs(), put(&key(9))])),
+        Outcome::Refused(Refusal::DuplicateKey)
+    );
     assert_eq!(member.state.snapshot().scalars(), before.scalars());
     assert_eq!(member.state.snapshot().attached(LEASE).count(), 3000);
 
     // A crash before the last batch leaves the tombstones with the earlier scalars.
     let bulk_deletions = member.apply(txn(vec![delete_jobs()]), true).delta.bulk_deletions;
     assert_eq!(bulk_deletions.len(), 1);
-    member.write(&StateDelta { bulk_deletions, scalars: *before.scalars(), ..StateDelta::default() });
+    member.write(&StateDelta {
+        bulk_deletions,
+        scalars: *before.scalars(),
+        ..StateDelta::default()
+    });
     let next = RevisionKey::after(before.revision());
     assert!(member.store.page(next, 10).await.changes.is_empty());
     let mut member = member.restart(root.path());
@@ -198,7 +215,11 @@ fn many_ranges_in_a_transaction_take_bounded_memory() {
     let root = tempfile::tempdir().unwrap();
     let mut member = Member::filled(root.path(), 3000);
     let whole = RangeRead::of(jobs());
-    let last = RangeRead { limit: 1, sort: Sort { is_descending: true, ..Sort::default() }, ..whole.clone() };
+    let last = RangeRead {
+        limit: 1,
+        sort: Sort { is_descending: true, ..Sort::default() },
+        ..whole.clone()
+    };
     for (read, count, is_awaited, mib, has_responses) in [
         (&last, 100, true, 1, true),
         (&whole, 1000, false, 1, false),
@@ -207,7 +228,9 @@ fn many_ranges_in_a_transaction_take_bounded_memory() {
     ] {
         let command = txn([vec![Op::Range(read.clone()); count], vec![put("other")]].concat());
         let applied = assert_peak_below(mib, || member.apply(command, is_awaited));
-        let Outcome::Txn { responses: OpResponses(responses), .. } = &applied.outcomes[0] else { panic!("refused") };
+        let Outcome::Txn { responses: OpResponses(responses), .. } = &applied.outcomes[0] else {
+            panic!("refused")
+        };
         assert_eq!((responses.is_some(), applied.events.len()), (has_responses, 1));
     }
 }
@@ -221,7 +244,13 @@ fn a_received_checkpoint_shares_the_unchanged_entries() {
     member.run(txn(vec![put(&key(0))]));
     member.store.share_entries_with(Arc::downgrade(&member.cache));
 
-    let loaded = member.store.verify_beside(&received, Arc::new(TestKeyring)).unwrap().into_state().0.snapshot();
+    let loaded = member
+        .store
+        .verify_beside(&received, Arc::new(TestKeyring))
+        .unwrap()
+        .into_state()
+        .0
+        .snapshot();
     let live = member.state.snapshot();
     let pairs = loaded.between(&jobs()).zip(live.between(&jobs()));
     assert_eq!(pairs.filter(|(loaded, live)| Arc::ptr_eq(loaded, live)).count(), 49);

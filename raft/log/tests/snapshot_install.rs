@@ -7,7 +7,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use raft_log::{LastApplied, StateStore};
 use raft_state::history::History;
-use raft_state::{Action, Command, CommandId, Expect, ObjectCommand, Payload, RevisionKey, SequencedCommand, State};
+use raft_state::{
+    Action, Command, CommandId, Expect, ObjectCommand, Payload, RevisionKey, SequencedCommand,
+    State,
+};
 use tests_solo::TestKeyring;
 
 const LENGTH: Duration = Duration::from_secs(4);
@@ -23,14 +26,18 @@ fn apply(store: &StateStore, state: &mut State, index: &mut u64) {
         let action = Action::Put(Payload::Object { json: json.into(), splice_at: 13 });
         Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action })
     };
-    let applied = state.apply(&[SequencedCommand { id, low_water: index.saturating_sub(2), command }]);
-    store.write(&applied.delta, &LastApplied { index: *index, log_id: vec![1], membership: vec![2] }).unwrap();
+    let applied =
+        state.apply(&[SequencedCommand { id, low_water: index.saturating_sub(2), command }]);
+    store
+        .write(&applied.delta, &LastApplied { index: *index, log_id: vec![1], membership: vec![2] })
+        .unwrap();
 }
 
 #[test]
 fn installing_a_snapshot_disturbs_no_other_operation() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, state, _) = StateStore::open(&folder.path().join("state"), Arc::new(TestKeyring)).unwrap();
+    let (store, state, _) =
+        StateStore::open(&folder.path().join("state"), Arc::new(TestKeyring)).unwrap();
     let store = Arc::new(store);
     let is_reported = Arc::new(AtomicBool::new(false));
     let flag = is_reported.clone();

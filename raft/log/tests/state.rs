@@ -10,8 +10,8 @@ use raft_state::object_history::{HistoryReader, HistoryTable, PastVersion, Scope
 use raft_state::store::PastRead;
 use raft_state::txn::{Op, Put};
 use raft_state::{
-    Action, Command, CommandId, Expect, HistoryCommand, KeyRange, Keyring, ObjectCommand, Outcome, Payload,
-    RevisionKey, SequencedCommand, Snapshot, State, Txn, WatchCache,
+    Action, Command, CommandId, Expect, HistoryCommand, KeyRange, Keyring, ObjectCommand, Outcome,
+    Payload, RevisionKey, SequencedCommand, Snapshot, State, Txn, WatchCache,
 };
 use tests_solo::TestKeyring;
 
@@ -38,7 +38,11 @@ impl World {
     fn run_as(&mut self, sequence: u64, command: Command) -> Outcome {
         self.index += 1;
         let id = CommandId { boot: 3, sequence };
-        let applied = self.state.apply(&[SequencedCommand { id, low_water: sequence.saturating_sub(2), command }]);
+        let applied = self.state.apply(&[SequencedCommand {
+            id,
+            low_water: sequence.saturating_sub(2),
+            command,
+        }]);
         let mark = LastApplied { index: self.index, log_id: vec![1, 2], membership: vec![3] };
         self.store.write(&applied.delta, &mark).unwrap();
         if let Some((_, to)) = applied.delta.compacted
@@ -67,7 +71,10 @@ impl World {
 }
 
 fn plain(text: &str) -> Payload {
-    Payload::Object { json: Bytes::from(format!(r#"{{"metadata":{{"name":"{text}"}}}}"#)), splice_at: 13 }
+    Payload::Object {
+        json: Bytes::from(format!(r#"{{"metadata":{{"name":"{text}"}}}}"#)),
+        splice_at: 13,
+    }
 }
 
 fn fill(world: &mut World) {
@@ -132,7 +139,8 @@ fn outcomes_of_one_entry_are_dropped_one_by_one() {
         applied.outcomes
     };
     // Two boots in turns, the later of them first.
-    let first: Vec<SequencedCommand> = (1..=4).flat_map(|n| [stamp(9, n, 0), stamp(4, n, 0)]).collect();
+    let first: Vec<SequencedCommand> =
+        (1..=4).flat_map(|n| [stamp(9, n, 0), stamp(4, n, 0)]).collect();
     let outcomes = apply(&mut world, &first);
     apply(&mut world, &[stamp(9, 6, 2), stamp(9, 5, 2), stamp(4, 5, 4)]);
     world.store.flush().unwrap();
@@ -143,7 +151,8 @@ fn outcomes_of_one_entry_are_dropped_one_by_one() {
         let low_water = if boot == 9 { 2 } else { 4 };
         apply(world, &[stamp(boot, sequence, low_water)]).remove(0)
     };
-    let check = |found: Outcome, expected: &Outcome, what: &str| assert_eq!(found, *expected, "{what}");
+    let check =
+        |found: Outcome, expected: &Outcome, what: &str| assert_eq!(found, *expected, "{what}");
     check(again(&mut world, 9, 2), &unknown, "below the mark, in a record that goes on above it");
     check(again(&mut world, 9, 3), &outcomes[4], "above the mark");
     check(again(&mut world, 4, 4), &unknown, "the whole record is below the mark");
@@ -168,7 +177,8 @@ fn inspecting_a_checkpoint_finds_each_missing_or_short_table() {
     let (checkpoint, aside) = (folder.path().join("checkpoint"), folder.path().join("aside"));
     world.store.checkpoint(&checkpoint).unwrap();
     let files = std::fs::read_dir(&checkpoint).unwrap().map(|file| file.unwrap().path());
-    let tables: Vec<_> = files.filter(|file| file.extension().is_some_and(|it| it == "sst")).collect();
+    let tables: Vec<_> =
+        files.filter(|file| file.extension().is_some_and(|it| it == "sst")).collect();
     assert!(tables.len() >= 8, "{tables:?}");
     for table in tables {
         std::fs::rename(&table, &aside).unwrap();
@@ -187,7 +197,10 @@ fn a_checkpoint_is_installed_in_one_step() {
     fill(&mut world);
     let received = to.path().join("received");
     let applied = world.store.checkpoint(&received).unwrap();
-    assert_eq!((applied.index, StateStore::inspect(&received).unwrap()), (world.index, applied.clone()));
+    assert_eq!(
+        (applied.index, StateStore::inspect(&received).unwrap()),
+        (world.index, applied.clone())
+    );
     let (live, hash) = (world.live(), world.state.state_hash());
     world.put("later", plain("not in the checkpoint"));
 
@@ -262,7 +275,11 @@ fn a_sealed_value_is_in_no_file() {
                 continue;
             }
             let bytes = std::fs::read(&path).unwrap();
-            assert!(!bytes.windows(SECRET.len()).any(|w| w == SECRET.as_bytes()), "{}", path.display());
+            assert!(
+                !bytes.windows(SECRET.len()).any(|w| w == SECRET.as_bytes()),
+                "{}",
+                path.display()
+            );
         }
     }
 }
@@ -301,11 +318,17 @@ async fn transactions_and_leases_survive_a_restart() {
     assert_eq!(snapshot.attached(5).collect::<Vec<_>>(), ["c"]);
     // A page holds whole revisions, with the versions before.
     let page = world.store.page(RevisionKey::after(1), 1).await.changes;
-    assert_eq!(page.iter().map(|s| (s.at.revision, s.at.sub)).collect::<Vec<_>>(), [(2, 0), (2, 1), (2, 2)]);
+    assert_eq!(
+        page.iter().map(|s| (s.at.revision, s.at.sub)).collect::<Vec<_>>(),
+        [(2, 0), (2, 1), (2, 2)]
+    );
     let page = world.store.page(RevisionKey::after(2), 10).await.changes;
     assert!(page.iter().all(|stored| stored.previous.is_some()));
     // The keys of a lease go at one revision, after a restart too.
-    assert_eq!(world.run(Command::LeaseRevoke { id: 5 }), Outcome::LeaseEnded { revision: 4, deleted: 1 });
+    assert_eq!(
+        world.run(Command::LeaseRevoke { id: 5 }),
+        Outcome::LeaseEnded { revision: 4, deleted: 1 }
+    );
 }
 
 /// Versions that an interrupted compaction leaves behind must not outlive a later deletion of their key.
@@ -372,7 +395,8 @@ impl World {
 
     fn read_history<T>(&self, work: impl Fn(&mut HistoryReader<'_>) -> T) -> T {
         let (live, mut result) = (self.state.snapshot(), None);
-        self.store.read(&mut |rows| result = Some(work(&mut HistoryReader::new(rows, &live).unwrap())));
+        self.store
+            .read(&mut |rows| result = Some(work(&mut HistoryReader::new(rows, &live).unwrap())));
         result.unwrap()
     }
 
@@ -381,8 +405,12 @@ impl World {
         self.read_history(|reader| {
             assert!(reader.is_whole() && reader.coverage().floor <= revision);
             let (mut found, mut after) = (Vec::new(), None);
-            while let Some(key) = reader.next_key(b"/registry/core/secrets/", after.as_deref()).unwrap() {
-                if let PastVersion::Present(entry) = reader.version_at(&key, revision, &TestKeyring).unwrap() {
+            while let Some(key) =
+                reader.next_key(b"/registry/core/secrets/", after.as_deref()).unwrap()
+            {
+                if let PastVersion::Present(entry) =
+                    reader.version_at(&key, revision, &TestKeyring).unwrap()
+                {
                     found.push((key.clone(), entry.bytes()));
                 }
                 after = Some(key);
@@ -396,7 +424,9 @@ impl World {
 fn tables_hold(folder: &Path, text: &str) -> bool {
     let tables = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let mut tables = tables.filter(|path| path.extension().is_some_and(|end| end == "sst"));
-    tables.any(|path| std::fs::read(path).unwrap().windows(text.len()).any(|window| window == text.as_bytes()))
+    tables.any(|path| {
+        std::fs::read(path).unwrap().windows(text.len()).any(|window| window == text.as_bytes())
+    })
 }
 
 #[test]
@@ -407,7 +437,9 @@ fn the_past_survives_compaction_restart_and_snapshot() {
     world.keep_history();
     let mut seen = Vec::new();
     // Names of which one begins with another, and with the byte that ends a name in the index.
-    for (number, name) in ["1", "10", "1\0", "sealed", "1\0\0\0\0\0\0\0\0x"].iter().cycle().take(60).enumerate() {
+    for (number, name) in
+        ["1", "10", "1\0", "sealed", "1\0\0\0\0\0\0\0\0x"].iter().cycle().take(60).enumerate()
+    {
         seen.push((world.state.snapshot().revision(), world.live()));
         match number % 7 {
             6 => world.delete(name),
@@ -461,7 +493,10 @@ fn expired_changes_leave_the_disk_once_the_floor_is_on_it_and_small_files_are_me
     world.put("2", plain("later"));
     world.run(Command::History(HistoryCommand::Prune { through, time_ms: 1 }));
     world.store.prune_history(false).unwrap();
-    assert!(world.read_history(|reader| reader.stored_change(through).is_ok()), "a crash would lower the floor");
+    assert!(
+        world.read_history(|reader| reader.stored_change(through).is_ok()),
+        "a crash would lower the floor"
+    );
     world.store.flush().unwrap();
     world.store.prune_history(false).unwrap();
     assert!(world.read_history(|reader| reader.stored_change(through).is_err()));
@@ -502,11 +537,19 @@ fn history_begins_again_after_a_build_without_it() {
     fill(&mut world);
     // An older build applies an entry.
     let key = Bytes::from("/registry/core/secrets/default/1");
-    let command = Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action: Action::Delete });
+    let command = Command::Object(ObjectCommand {
+        key,
+        epoch: None,
+        expect: Expect::Any,
+        action: Action::Delete,
+    });
     let id = CommandId { boot: 4, sequence: 1 };
     let mut delta = world.state.apply(&[SequencedCommand { id, low_water: 0, command }]).delta;
     delta.history = Default::default();
-    world.store.write(&delta, &LastApplied { index: world.index + 1, ..LastApplied::default() }).unwrap();
+    world
+        .store
+        .write(&delta, &LastApplied { index: world.index + 1, ..LastApplied::default() })
+        .unwrap();
     world.store.flush().unwrap();
     drop(world);
 
@@ -517,7 +560,11 @@ fn history_begins_again_after_a_build_without_it() {
     let coverage = world.read_history(|reader| reader.coverage().clone());
     assert_eq!((coverage.floor, coverage.has_gap), (revision, true));
     assert_eq!(
-        world.read_history(|reader| reader.next_change(Scope::Cluster, 0).unwrap().unwrap().revision),
+        world.read_history(|reader| reader
+            .next_change(Scope::Cluster, 0)
+            .unwrap()
+            .unwrap()
+            .revision),
         revision + 1
     );
     assert_eq!(world.past(revision), live);
@@ -575,11 +622,15 @@ async fn old_revisions_are_read_by_range_and_limit() {
         (KeyRange::etcd(key(1), key(6)), 2),
         (KeyRange::etcd(key(6), key(1)), 2),
     ];
-    for state in states.iter().filter(|state| (FLOOR..latest.revision()).contains(&state.revision())) {
+    for state in
+        states.iter().filter(|state| (FLOOR..latest.revision()).contains(&state.revision()))
+    {
         for (keys, limit) in &reads {
             let read = PastRead { limit: *limit, ..PastRead::of(keys.clone(), state.revision()) };
             let past = cache.read_past(&read).await.unwrap();
-            let values = |of: &Snapshot| of.between(keys).take(*limit).map(|entry| entry.bytes()).collect::<Vec<_>>();
+            let values = |of: &Snapshot| {
+                of.between(keys).take(*limit).map(|entry| entry.bytes()).collect::<Vec<_>>()
+            };
             assert_eq!(values(&past.snapshot), values(state), "{read:?}");
             assert_eq!(past.count, Some(state.between(keys).count()), "{read:?}");
             if *limit < usize::MAX {

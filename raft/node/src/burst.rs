@@ -27,7 +27,13 @@ struct Gathered<T> {
 /// A channel whose messages are bursts.
 pub(crate) fn channel<T>() -> (BurstSender<T>, mpsc::UnboundedReceiver<Vec<T>>) {
     let (bursts, receiver) = mpsc::unbounded_channel();
-    (BurstSender { gathered: Arc::new(Mutex::new(Gathered { items: Vec::new(), alone: 0 })), bursts }, receiver)
+    (
+        BurstSender {
+            gathered: Arc::new(Mutex::new(Gathered { items: Vec::new(), alone: 0 })),
+            bursts,
+        },
+        receiver,
+    )
 }
 
 impl<T> BurstSender<T> {
@@ -43,7 +49,8 @@ impl<T> BurstSender<T> {
         }
         let burst = {
             let mut gathered = self.gathered.lock();
-            gathered.alone = if gathered.items.len() == 1 { gathered.alone.wrapping_add(1) } else { 0 };
+            gathered.alone =
+                if gathered.items.len() == 1 { gathered.alone.wrapping_add(1) } else { 0 };
             std::mem::take(&mut gathered.items)
         };
         if burst.is_empty() { !self.bursts.is_closed() } else { self.bursts.send(burst).is_ok() }

@@ -190,16 +190,26 @@ impl Timing {
     pub fn with_founding_delay(self, address: &str) -> Self {
         let is_local = address.starts_with("localhost:")
             || address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
-        Self { founding_delay: if is_local { FOUNDING_DELAY_ON_LOOPBACK } else { FOUNDING_DELAY }, ..self }
+        Self {
+            founding_delay: if is_local { FOUNDING_DELAY_ON_LOOPBACK } else { FOUNDING_DELAY },
+            ..self
+        }
     }
 
     fn check(&self) -> Result<(), String> {
         let Self { heartbeat, election, .. } = *self;
         if !(Duration::from_millis(10)..=Duration::from_secs(1)).contains(&heartbeat) {
-            return Err(format!("the heartbeat interval must be between 10ms and 1s, not {heartbeat:?}"));
+            return Err(format!(
+                "the heartbeat interval must be between 10ms and 1s, not {heartbeat:?}"
+            ));
         }
-        if election.is_some_and(|timeout| !(heartbeat * 3..=Duration::from_secs(60)).contains(&timeout)) {
-            return Err(format!("the election timeout must be between three heartbeats ({:?}) and 60s", heartbeat * 3));
+        if election
+            .is_some_and(|timeout| !(heartbeat * 3..=Duration::from_secs(60)).contains(&timeout))
+        {
+            return Err(format!(
+                "the election timeout must be between three heartbeats ({:?}) and 60s",
+                heartbeat * 3
+            ));
         }
         Ok(())
     }

@@ -84,7 +84,10 @@ impl OpenedData {
 }
 
 /// Opens a data folder, and reads all of its state.
-pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<OpenedData, OpenError> {
+pub(crate) async fn open(
+    config: &NodeConfig,
+    shared: &SharedParts,
+) -> Result<OpenedData, OpenError> {
     let config = config.clone();
     let (id, folder, keyring) = (config.id, config.data_dir.clone(), config.keyring.clone());
     let (metrics, pending_writes) = (shared.metrics.clone(), shared.pending_writes.clone());
@@ -98,20 +101,25 @@ pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<Op
         hash_history: shared.hash_history.clone(),
         fence: Fence::new(&folder, exit),
         environment: environment.clone(),
-        is_skipped: Box::new(move |command| skips.as_ref().is_some_and(|faults| faults.is_skipped(id, command))),
+        is_skipped: Box::new(move |command| {
+            skips.as_ref().is_some_and(|faults| faults.is_skipped(id, command))
+        }),
     };
     let work = move || {
-        let lock = if environment.is_some() { None } else { Some(raft_log::DataFolder::lock(&folder)?) };
+        let lock =
+            if environment.is_some() { None } else { Some(raft_log::DataFolder::lock(&folder)?) };
         if let Some(why) = fence::reason(&folder)? {
             return Err(OpenError::Fenced(why));
         }
         let (disk, database, loaded): (_, _, machine::Loaded) = match environment {
             Some(environment) => {
-                let OpenedStorage { log, recovered, storage, state, applied } = environment.open(keyring.clone())?;
+                let OpenedStorage { log, recovered, storage, state, applied } =
+                    environment.open(keyring.clone())?;
                 (LogDisk::new(log, recovered)?, None, (storage, state, applied))
             }
             None => {
-                let before_write = move || faults.iter().for_each(|faults| faults.wait_for_disk(id));
+                let before_write =
+                    move || faults.iter().for_each(|faults| faults.wait_for_disk(id));
                 let (disk, loaded) = std::thread::scope(|scope| {
                     let log = scope.spawn(|| LogDisk::open(&folder.join("log"), before_write));
                     let loaded = machine::load(&folder, keyring.clone());
@@ -125,8 +133,12 @@ pub(crate) async fn open(config: &NodeConfig, shared: &SharedParts) -> Result<Op
         rebuild::check_log_and_state(&disk, state.machine.applied())?;
         let log = LogStorage::new(disk, pending_writes, metrics.clone());
         let identity = load_identity(&folder, &config, &log.disk(), &state.machine)?;
-        let snapshot_receiver =
-            SnapshotReceiver::new(folder.join("incoming"), state.storage.clone(), keyring, metrics)?;
+        let snapshot_receiver = SnapshotReceiver::new(
+            folder.join("incoming"),
+            state.storage.clone(),
+            keyring,
+            metrics,
+        )?;
         Ok(OpenedData { lock, identity, log, state, database, snapshot_receiver })
     };
     run_blocking(move || Ok(work())).await?

@@ -73,7 +73,8 @@ impl FeatureLevels {
     /// Joins proposals into the payload of an entry that all members can read.
     pub(crate) fn payload<'a>(&self, proposals: impl Iterator<Item = &'a Bytes>) -> Bytes {
         let limit = self.known().unwrap_or(self.own);
-        let lowered: Vec<Bytes> = proposals.map(|encoded| proposal::lower(encoded, limit)).collect();
+        let lowered: Vec<Bytes> =
+            proposals.map(|encoded| proposal::lower(encoded, limit)).collect();
         payload::join(lowered.iter(), self.allow(Feature::CompressedEntries))
     }
 
@@ -114,7 +115,8 @@ mod tests {
             (Some(5), 1, 0, 5),
             (Some(5), 9, 9, 5),
         ] {
-            let (_sender, applied) = watch::channel(AppliedState { feature_level: stored, ..AppliedState::default() });
+            let (_sender, applied) =
+                watch::channel(AppliedState { feature_level: stored, ..AppliedState::default() });
             let levels = FeatureLevels::new(FEATURE_LEVEL, applied);
             levels.follow(announced, lowest_reported);
             assert_eq!(levels.cluster(), expected, "{stored:?}, {announced}, {lowest_reported}");
@@ -136,9 +138,15 @@ mod tests {
     #[test]
     fn leader_logs_no_command_above_the_level() {
         use raft_state::{Attribution, Command};
-        let (_sender, applied) = watch::channel(AppliedState { feature_level: Some(5), ..AppliedState::default() });
-        let encode = |command| proposal::encode(proposal::ProposalIds { boot: 1, first: 1, low_water: 0 }, &[command]);
-        let forwarded = encode(Command::Attributed(Attribution::default(), Box::new(Command::AllocateMemberId)));
+        let (_sender, applied) =
+            watch::channel(AppliedState { feature_level: Some(5), ..AppliedState::default() });
+        let encode = |command| {
+            proposal::encode(proposal::ProposalIds { boot: 1, first: 1, low_water: 0 }, &[command])
+        };
+        let forwarded = encode(Command::Attributed(
+            Attribution::default(),
+            Box::new(Command::AllocateMemberId),
+        ));
         let logged = FeatureLevels::new(FEATURE_LEVEL, applied).payload([&forwarded].into_iter());
         assert_eq!(payload::split(logged), Some(vec![encode(Command::AllocateMemberId)]));
     }

@@ -73,11 +73,17 @@ impl Fence {
 
     /// As [`Fence::fence`], for data that differs from the others'. It may be the only sound copy, so no rebuild deletes it.
     pub(crate) fn diverged(&self, why: &str) {
-        let member = Identity::read(&self.folder).ok().flatten().map_or(0, |identity| identity.member);
+        let member =
+            Identity::read(&self.folder).ok().flatten().map_or(0, |identity| identity.member);
         let kept = diverged_folder(&self.folder, member);
         match fs::create_dir_all(&kept) {
-            Ok(()) => self.fence(&format!("{why}; a rebuild keeps its data in {} until you delete it", kept.display())),
-            Err(error) => self.exit.now(&format!("{why}, and its data cannot be set aside: {error}")),
+            Ok(()) => self.fence(&format!(
+                "{why}; a rebuild keeps its data in {} until you delete it",
+                kept.display()
+            )),
+            Err(error) => {
+                self.exit.now(&format!("{why}, and its data cannot be set aside: {error}"))
+            }
         }
     }
 

@@ -182,7 +182,10 @@ mod tests {
         for value in [1, 1, 1, 100] {
             histogram.record(value);
         }
-        assert_eq!((histogram.quantile(0.5), histogram.quantile(0.99), histogram.count()), (1, 128, 4));
+        assert_eq!(
+            (histogram.quantile(0.5), histogram.quantile(0.99), histogram.count()),
+            (1, 128, 4)
+        );
         assert_eq!(histogram.sum(), 103);
     }
 }

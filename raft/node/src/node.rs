@@ -14,8 +14,8 @@ use raft_admission::Position;
 use raft_state::object_history::HistoryTable;
 use raft_state::store::memory_budget::{Exemption, MemoryUsage, default_budget};
 use raft_state::store::{
-    BoxFuture, Cursor, Interruption, LeaseTime, Member, MemberKind, PastRead, PastState, ProposeError, ReadError,
-    ReadLevel, Rejection, Store, StoreStatus, WatchError,
+    BoxFuture, Cursor, Interruption, LeaseTime, Member, MemberKind, PastRead, PastState,
+    ProposeError, ReadError, ReadLevel, Rejection, Store, StoreStatus, WatchError,
 };
 use raft_state::{Command, Outcome, Revision, Snapshot};
 use raft_trace::Span;
@@ -25,7 +25,9 @@ use crate::certificates::certificate::Certificate;
 use crate::certificates::revocations::Revocations;
 use crate::config::Autopilot;
 use crate::context::Context;
-use crate::election::successor::{choose_successor, choose_successor_except, is_last_voter_running};
+use crate::election::successor::{
+    choose_successor, choose_successor_except, is_last_voter_running,
+};
 use crate::feature_level::FeatureLevels;
 use crate::leases::request::LeaseQueue;
 use crate::maintenance::write_refusal::CurrentRefusal;
@@ -193,7 +195,12 @@ impl Node {
     ///
     /// # Errors
     /// When there is no such member, another has that address, or no leader did it before the deadline.
-    pub async fn set_peer_address(&self, id: u64, peer_address: &str, deadline: Instant) -> Result<(), AdminError> {
+    pub async fn set_peer_address(
+        &self,
+        id: u64,
+        peer_address: &str,
+        deadline: Instant,
+    ) -> Result<(), AdminError> {
         self.admin.set_address(id, peer_address, deadline.into()).await
     }
 
@@ -239,7 +246,8 @@ impl Node {
 
     /// Whether this member has just heard a quorum, or a leader that has one. Its status shows a loss only after seconds.
     pub fn hears_quorum(&self) -> bool {
-        let as_follower = self.context.leader_contact.last_with_quorum.lock().map(|at| at.elapsed());
+        let as_follower =
+            self.context.leader_contact.last_with_quorum.lock().map(|at| at.elapsed());
         let limit = self.context.peers.timeouts.election() * 2;
         [self.raft_status().quorum_acked, as_follower].into_iter().flatten().any(|age| age < limit)
     }
@@ -257,9 +265,12 @@ impl Node {
         let mut syncs = self.context.raft.watch_log_progress();
         Box::pin(async move {
             let latest = *membership.wait_for(|latest| *latest > known).await.ok()?;
-            let committed = commits.wait_until(|committed| !position(*committed).lacks(latest)).await.ok()?;
+            let committed =
+                commits.wait_until(|committed| !position(*committed).lacks(latest)).await.ok()?;
             syncs
-                .wait_until(|synced| synced.as_ref().is_some_and(|synced| synced.last_log_id >= committed))
+                .wait_until(|synced| {
+                    synced.as_ref().is_some_and(|synced| synced.last_log_id >= committed)
+                })
                 .await
                 .ok()?;
             Some(latest)
@@ -335,7 +346,8 @@ impl Node {
         let Context { raft, config, peers, mut status, .. } = self.context.clone();
         peers.pause.decline_leadership();
         // The successor first finishes its writes.
-        let election = peers.timeouts.round(0) + peers.timeouts.sync() * 2 + peers.timeouts.round_trip();
+        let election =
+            peers.timeouts.round(0) + peers.timeouts.sync() * 2 + peers.timeouts.round_trip();
         let metrics = raft.metrics();
         let deadline = tokio::time::Instant::now() + election + config.timing.handover;
         let mut tried = BTreeSet::new();
@@ -345,7 +357,10 @@ impl Node {
                 return;
             }
             // One that did not take over may be out of reach.
-            let Some(to) = choose_successor_except(&now, &tried).or_else(|| choose_successor(&now)) else { return };
+            let Some(to) = choose_successor_except(&now, &tried).or_else(|| choose_successor(&now))
+            else {
+                return;
+            };
             tried.insert(to);
             tracing::info!(to, "handing leadership over");
             if raft.trigger().transfer_leader(to).await.is_err() {
@@ -374,7 +389,8 @@ impl Node {
 
     /// Waits a little for the outcomes of proposals that were taken, perhaps through the new leader.
     async fn finish_proposals(&self) {
-        let deadline = tokio::time::Instant::now() + FINISH_PROPOSALS + self.context.peers.timeouts.round(0);
+        let deadline =
+            tokio::time::Instant::now() + FINISH_PROPOSALS + self.context.peers.timeouts.round(0);
         while !self.pending.waiting().is_empty() && tokio::time::Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
@@ -398,7 +414,9 @@ impl Node {
             return Err(ProposeError::NotApplied(Rejection::TooLarge { bytes, limit }));
         }
         let derived: usize = commands.iter().map(derived_bytes_of).sum();
-        self.byte_window.enter(bytes + derived, window_bytes(memory_bytes, self.memory_usage()), deadline).await
+        self.byte_window
+            .enter(bytes + derived, window_bytes(memory_bytes, self.memory_usage()), deadline)
+            .await
     }
 
     async fn propose_now(
@@ -411,7 +429,10 @@ impl Node {
             return Ok(Vec::new());
         }
         let timeouts = &self.context.peers.timeouts;
-        let _place = self.manager_window.enter(&commands, || timeouts.round_trip() + timeouts.sync(), deadline).await?;
+        let _place = self
+            .manager_window
+            .enter(&commands, || timeouts.round_trip() + timeouts.sync(), deadline)
+            .await?;
         let _room = self.reserve_bytes(&commands, deadline).await?;
         let rejected = |why| Err(ProposeError::NotApplied(why));
         if let Err(why) = self.refuse_when_stopping() {
@@ -424,7 +445,9 @@ impl Node {
         if self.key_check.is_needed_for(&commands) {
             match Box::pin(self.within(deadline, self.key_check.run(&self.context))).await {
                 Ok(Ok(())) => {}
-                Ok(Err(why)) | Err(ReadError::Stopping(why)) => return rejected(Rejection::Stopping(why)),
+                Ok(Err(why)) | Err(ReadError::Stopping(why)) => {
+                    return rejected(Rejection::Stopping(why));
+                }
                 Err(_) => return rejected(Rejection::DeadlineExceeded),
             }
         }
@@ -436,7 +459,10 @@ impl Node {
         let (first, outcomes) = self.pending.add(&commands, trace, |ids, commands| {
             let encoded = proposal::encode(ids, commands);
             if encoded.len() > limit {
-                return Err(ProposeError::NotApplied(Rejection::TooLarge { bytes: encoded.len(), limit }));
+                return Err(ProposeError::NotApplied(Rejection::TooLarge {
+                    bytes: encoded.len(),
+                    limit,
+                }));
             }
             Ok(encoded)
         })?;
@@ -465,7 +491,8 @@ impl Node {
             ReadLevel::Linearizable if planted!(StaleFollowerRead) => Ok(reader.snapshot()),
             ReadLevel::Linearizable => {
                 let index = self.within(deadline, self.read_index.request(false)).await?;
-                let index = index.map_err(|_| ReadError::Stopping("the member is stopping".to_owned()))?;
+                let index =
+                    index.map_err(|_| ReadError::Stopping("the member is stopping".to_owned()))?;
                 self.wait_applied(deadline, |applied| applied.index >= index).await?;
                 Ok(reader.snapshot())
             }
@@ -505,7 +532,11 @@ impl Node {
         reached.map(drop).map_err(|_| ReadError::Stopping("the member is stopping".to_owned()))
     }
 
-    async fn within<T>(&self, deadline: Instant, work: impl Future<Output = T>) -> Result<T, ReadError> {
+    async fn within<T>(
+        &self,
+        deadline: Instant,
+        work: impl Future<Output = T>,
+    ) -> Result<T, ReadError> {
         let stopping = async {
             // An error: the member itself is gone.
             let _ = self.ending.subscribe().wait_for(|ending| *ending).await;
@@ -523,12 +554,20 @@ impl Node {
         if self.is_removed.load(Ordering::Acquire) {
             return Err("the member was removed from the cluster".to_owned());
         }
-        if self.is_stopping.load(Ordering::Acquire) { Err("the member is stopping".to_owned()) } else { Ok(()) }
+        if self.is_stopping.load(Ordering::Acquire) {
+            Err("the member is stopping".to_owned())
+        } else {
+            Ok(())
+        }
     }
 }
 
 impl Store for Node {
-    fn propose(&self, commands: Vec<Command>, deadline: Instant) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
+    fn propose(
+        &self,
+        commands: Vec<Command>,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
         Box::pin(self.propose_now(commands, None, deadline))
     }
 
@@ -541,7 +580,11 @@ impl Store for Node {
         Box::pin(self.propose_now(commands, Some(exemption), deadline))
     }
 
-    fn read(&self, level: ReadLevel, deadline: Instant) -> BoxFuture<'_, Result<Snapshot, ReadError>> {
+    fn read(
+        &self,
+        level: ReadLevel,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Snapshot, ReadError>> {
         Box::pin(self.read_now(level, deadline))
     }
 
@@ -579,7 +622,11 @@ impl Store for Node {
         self.context.status.clone()
     }
 
-    fn read_past(&self, read: PastRead, deadline: Instant) -> BoxFuture<'_, Result<PastState, ReadError>> {
+    fn read_past(
+        &self,
+        read: PastRead,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<PastState, ReadError>> {
         Box::pin(async move {
             self.read_now(ReadLevel::AtLeast(read.revision), deadline).await?;
             self.context.reader.read_past(&read).await
@@ -589,7 +636,8 @@ impl Store for Node {
     fn memory_usage(&self) -> Option<MemoryUsage> {
         let AppliedState { size_bytes, voter_memory_bytes, .. } = *self.context.applied.borrow();
         // A leader of an earlier release stores none.
-        let memory = voter_memory_bytes.unwrap_or_else(|| self.metrics().memory_limit_bytes.load(Ordering::Relaxed));
+        let memory = voter_memory_bytes
+            .unwrap_or_else(|| self.metrics().memory_limit_bytes.load(Ordering::Relaxed));
         let derived = (memory > 0).then(|| default_budget(memory));
         let budget_bytes = self.context.config.limits.memory_budget_bytes.or(derived)?;
         Some(MemoryUsage { used_bytes: size_bytes, budget_bytes })

@@ -124,7 +124,10 @@ impl Node {
     /// As [`Node::start`].
     // A future is compiled in each crate that polls it, and this one reaches all of openraft. Boxed, it is compiled here alone.
     #[inline(never)]
-    pub fn start_with(config: NodeConfig, hooks: Hooks) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
+    pub fn start_with(
+        config: NodeConfig,
+        hooks: Hooks,
+    ) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
         Box::pin(Self::start_threads(config, hooks))
     }
 
@@ -142,7 +145,10 @@ impl Node {
 }
 
 /// Opens the data folder and the peer port, settles this member's identity, and starts Raft on them.
-async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldResources), StartError> {
+async fn assemble(
+    config: NodeConfig,
+    hooks: Hooks,
+) -> Result<(Arc<Node>, HeldResources), StartError> {
     let config = Arc::new(config);
     let revocations = Revocations::default();
     let listener = listen(&config, &hooks, &revocations).await?;
@@ -156,7 +162,8 @@ async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldRe
         hooks,
     };
     let timeouts = Arc::new(Timeouts::new(config.timing, shared.pending_writes.clone()));
-    let directory = Directory::open(&config, &shared).await.map_err(|error| StartError::of(&config, error))?;
+    let directory =
+        Directory::open(&config, &shared).await.map_err(|error| StartError::of(&config, error))?;
     let cluster = directory.identity().cluster.clone();
     let connect = |id: u64, membership: StoredMembership| {
         let headers = MessageHeaders {
@@ -182,8 +189,10 @@ async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldRe
         handlers: Arc::default(),
     };
     listener.serve(service.clone(), closed);
-    let identified = Box::pin(identify(&config, &shared, directory, service.gate.clone(), connect)).await;
-    let Identified { data, inquiry, founders } = identified.map_err(|error| StartError::of(&config, error))?;
+    let identified =
+        Box::pin(identify(&config, &shared, directory, service.gate.clone(), connect)).await;
+    let Identified { data, inquiry, founders } =
+        identified.map_err(|error| StartError::of(&config, error))?;
     let had_entries = data.last().entries > 0;
     let OpenedData { lock, identity, mut log, state, database, snapshot_receiver } = data;
 
@@ -211,7 +220,11 @@ async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldRe
         snapshot_check: SentSnapshotCheck { damage, storage, keyring: config.keyring.clone() },
         retention,
     };
-    let backlog = ApplyBacklog { size: log.size(), committed: log.disk().commits(), applied: applied.clone() };
+    let backlog = ApplyBacklog {
+        size: log.size(),
+        committed: log.disk().commits(),
+        applied: applied.clone(),
+    };
     let raft_config = Arc::new(config.raft().map_err(StartError::Config)?);
     replay_committed(&mut log, &mut machine)
         .await
@@ -219,14 +232,22 @@ async fn assemble(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldRe
     let raft = Raft::build(identity.member, raft_config, network, log, machine)
         .await
         .map_err(|e| StartError::Raft(e.to_string()))?;
-    let resources = HeldResources { reader: reader.clone(), applier: thread, peers: peers.clone(), lock };
+    let resources =
+        HeldResources { reader: reader.clone(), applier: thread, peers: peers.clone(), lock };
     let core = Core { raft, peers, reader, applied, backlog, damage_reports, maintained };
     let port = PeerPort { service, closing, snapshot_receiver };
-    Ok((run(config, shared, core, port, Applicant { identity, had_entries, inquiry, founders }), resources))
+    Ok((
+        run(config, shared, core, port, Applicant { identity, had_entries, inquiry, founders }),
+        resources,
+    ))
 }
 
 /// Opens the peer port. Nothing is served on it yet.
-async fn listen(config: &NodeConfig, hooks: &Hooks, revocations: &Revocations) -> Result<PeerListener, StartError> {
+async fn listen(
+    config: &NodeConfig,
+    hooks: &Hooks,
+    revocations: &Revocations,
+) -> Result<PeerListener, StartError> {
     if let Some(environment) = &hooks.environment {
         return Ok(PeerListener::Environment(environment.clone()));
     }
@@ -268,18 +289,41 @@ struct Applicant {
 }
 
 /// Starts Raft and every task of this member.
-fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort, applicant: Applicant) -> Arc<Node> {
+fn run(
+    config: Arc<NodeConfig>,
+    shared: SharedParts,
+    core: Core,
+    port: PeerPort,
+    applicant: Applicant,
+) -> Arc<Node> {
     let Core { raft, peers, reader, applied, backlog, damage_reports, maintained } = core;
-    let SharedParts { metrics, pending_writes, pending, removed_ids, hash_history, hooks, .. } = shared;
+    let SharedParts { metrics, pending_writes, pending, removed_ids, hash_history, hooks, .. } =
+        shared;
     let Applicant { identity, had_entries, inquiry, founders } = applicant;
     let (leader_sender, leader) = watch::channel(LeaderView::default());
-    let status =
-        StoreStatus { id: identity.member, name: config.name.clone(), is_catching_up: true, ..StoreStatus::default() };
+    let status = StoreStatus {
+        id: identity.member,
+        name: config.name.clone(),
+        is_catching_up: true,
+        ..StoreStatus::default()
+    };
     let (status_sender, status) = watch::channel(status);
     let (exit, leader_contact) = (hooks.exit, Arc::default());
     let gate = inquiry.gate.clone();
-    let context =
-        Context { config, gate, raft, peers, reader, applied, backlog, leader, leader_contact, status, metrics, exit };
+    let context = Context {
+        config,
+        gate,
+        raft,
+        peers,
+        reader,
+        applied,
+        backlog,
+        leader,
+        leader_contact,
+        status,
+        metrics,
+        exit,
+    };
 
     let responder = maintenance::responder(&context, pending.clone(), hash_history, hooks.faults);
     let (read_index, pending_reads) = ReadIndexQueue::new();
@@ -352,7 +396,12 @@ fn run(config: Arc<NodeConfig>, shared: SharedParts, core: Core, port: PeerPort,
     let store: Arc<dyn Store> = node.clone();
     let store = Arc::downgrade(&store);
     repair::start(&context, &node.admin, responder.fence.clone(), damage_reports);
-    tokio::spawn(admission::running::run(context.clone(), inquiry, responder.fence.clone(), is_removed));
+    tokio::spawn(admission::running::run(
+        context.clone(),
+        inquiry,
+        responder.fence.clone(),
+        is_removed,
+    ));
     propose::start(&context, router, queued, responder.levels.clone(), node.manager_window.clone());
     maintenance::start(&context, maintained, responder, store.clone());
     tokio::spawn(confirmer.run(pending_reads));

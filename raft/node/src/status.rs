@@ -53,7 +53,8 @@ impl StatusPublisher {
         let mut was_ready = false;
         let mut last_in_touch = None;
         let mut last_run = Instant::now();
-        let mut readiness = ReadinessProbe::new(self.read_index.clone(), self.context.applied.clone());
+        let mut readiness =
+            ReadinessProbe::new(self.read_index.clone(), self.context.applied.clone());
         let mut applied = self.context.applied.clone();
         let mut pause = Duration::ZERO;
         loop {
@@ -75,21 +76,28 @@ impl StatusPublisher {
                 self.report_stop(&fatal);
                 return;
             }
-            self.context.peers.headers.membership.write().clone_from(&now.committed_membership_config);
+            self.context
+                .peers
+                .headers
+                .membership
+                .write()
+                .clone_from(&now.committed_membership_config);
             let out_of_touch = self.context.peers.timeouts.quorum_loss();
             // A process that was itself stopped has heard nobody meanwhile, whatever waits in its buffers.
             let was_stopped = last_run.elapsed() >= out_of_touch + pause;
             last_run = Instant::now();
-            last_in_touch =
-                last_in_touch.max(last_quorum(&now)).max(*self.context.leader_contact.last_with_quorum.lock());
+            last_in_touch = last_in_touch
+                .max(last_quorum(&now))
+                .max(*self.context.leader_contact.last_with_quorum.lock());
             let in_touch = last_in_touch.is_some_and(|at| at.elapsed() < out_of_touch);
-            let is_ready = readiness.check(in_touch && !was_stopped && self.context.gate.is_open(), out_of_touch);
+            let is_ready = readiness
+                .check(in_touch && !was_stopped && self.context.gate.is_open(), out_of_touch);
             if is_ready != self.status.borrow().ready {
                 tracing::debug!(is_ready, in_touch, was_stopped, applied = ?now.last_applied, "readiness changes: it takes contact with a quorum, and a recent read");
             }
             was_ready |= is_ready;
-            let is_catching_up =
-                !was_ready && (in_touch || now.last_applied.is_none() || started.elapsed() < out_of_touch);
+            let is_catching_up = !was_ready
+                && (in_touch || now.last_applied.is_none() || started.elapsed() < out_of_touch);
             applied.mark_unchanged();
             let is_changed = self.publish(&now, is_ready, is_catching_up);
             let is_applied = Some(applied.borrow().index) >= now.last_log_index;
@@ -112,7 +120,8 @@ impl StatusPublisher {
         let metrics = &self.context.metrics;
         let membership = now.membership_config.membership();
         let is_leader = is_leader(now);
-        let leads = last_quorum(now).is_some_and(|at| at.elapsed() < self.context.peers.timeouts.quorum_loss());
+        let leads = last_quorum(now)
+            .is_some_and(|at| at.elapsed() < self.context.peers.timeouts.quorum_loss());
         // A candidate's vote for itself, which no quorum has granted, names no leader.
         let leader = now.current_leader.filter(|leader| is_leader || *leader != now.id);
         let view = LeaderView {
@@ -157,14 +166,18 @@ impl StatusPublisher {
         let mut is_further = false;
         let is_changed = self.status.send_if_modified(|old| {
             // Under load these change all the time, and nobody waits for them here.
-            is_further = (old.applied_index, old.revision) != (status.applied_index, status.revision);
+            is_further =
+                (old.applied_index, old.revision) != (status.applied_index, status.revision);
             (old.applied_index, old.revision) = (status.applied_index, status.revision);
             let changed = *old != status;
             if changed {
-                if status.leads && self.won_term.swap(status.term, Ordering::Relaxed) != status.term {
+                if status.leads && self.won_term.swap(status.term, Ordering::Relaxed) != status.term
+                {
                     increment(&metrics.elections_won);
                 }
-                if (old.ready, old.leads, &old.members) != (status.ready, status.leads, &status.members) {
+                if (old.ready, old.leads, &old.members)
+                    != (status.ready, status.leads, &status.members)
+                {
                     self.context.peers.headers.revocations.set_members(&status);
                 }
                 *old = status;
@@ -184,7 +197,11 @@ fn last_quorum(now: &RaftMetrics) -> Option<Instant> {
     if !is_leader(now) {
         return None;
     }
-    let age = if is_only_voter(now) { Duration::ZERO } else { openraft::Instant::elapsed(&*now.last_quorum_acked?) };
+    let age = if is_only_voter(now) {
+        Duration::ZERO
+    } else {
+        openraft::Instant::elapsed(&*now.last_quorum_acked?)
+    };
     Instant::now().checked_sub(age)
 }
 
@@ -205,7 +222,10 @@ fn replication_lag(now: &RaftMetrics) -> BTreeMap<u64, u64> {
     let last = now.last_log_index.unwrap_or(0);
     let Some(replication) = &now.replication else { return BTreeMap::new() };
     let known = replication.iter().filter_map(|(id, matched)| Some((*id, matched.as_ref()?.index)));
-    known.filter(|(id, _)| *id != now.id).map(|(id, matched)| (id, last.saturating_sub(matched))).collect()
+    known
+        .filter(|(id, _)| *id != now.id)
+        .map(|(id, matched)| (id, last.saturating_sub(matched)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -216,9 +236,13 @@ mod tests {
     #[test]
     fn lag_is_known_only_of_members_that_have_answered() {
         let check = |matched: [(u64, Option<u64>); 3], expected: &[(u64, u64)]| {
-            let replication = matched.map(|(id, index)| (id, index.map(|index| log_id(1, 1, index)))).into();
-            let now =
-                RaftMetrics { last_log_index: Some(90), replication: Some(replication), ..RaftMetrics::new_initial(1) };
+            let replication =
+                matched.map(|(id, index)| (id, index.map(|index| log_id(1, 1, index)))).into();
+            let now = RaftMetrics {
+                last_log_index: Some(90),
+                replication: Some(replication),
+                ..RaftMetrics::new_initial(1)
+            };
             assert_eq!(replication_lag(&now), expected.iter().copied().collect(), "{matched:?}");
         };
         check([(1, Some(90)), (2, Some(90)), (3, Some(80))], &[(2, 0), (3, 10)]);

@@ -206,7 +206,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_round_grows_with_the_sync_and_with_each_failure() {
         let timeouts = Timeouts::default();
-        assert_eq!([0, 1, 2, 99].map(|failures| timeouts.round(failures).as_millis()), [240, 480, 720, 1920]);
+        assert_eq!(
+            [0, 1, 2, 99].map(|failures| timeouts.round(failures).as_millis()),
+            [240, 480, 720, 1920]
+        );
         let ticket = timeouts.writes.begin();
         tokio::time::advance(MS * 500).await;
         timeouts.writes.end(ticket);

@@ -105,7 +105,10 @@ pub(crate) fn ballot(leader: LeaderId) -> Ballot {
 
 /// The end of a log with this last entry.
 pub(crate) fn position(last: Option<LogId>) -> Position {
-    last.map_or_else(Position::default, |id| Position { leader: ballot(id.leader_id), entries: id.index + 1 })
+    last.map_or_else(Position::default, |id| Position {
+        leader: ballot(id.leader_id),
+        entries: id.index + 1,
+    })
 }
 
 /// The metrics of the Raft core: its role, its term, its log, and as the leader the progress of its followers.

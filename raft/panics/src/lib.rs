@@ -41,7 +41,8 @@ pub enum Part {
 
 impl Part {
     /// All parts.
-    pub const ALL: [Self; 6] = [Self::Request, Self::Controller, Self::Scheduler, Self::View, Self::Pod, Self::Network];
+    pub const ALL: [Self; 6] =
+        [Self::Request, Self::Controller, Self::Scheduler, Self::View, Self::Pod, Self::Network];
 
     /// The value of the label.
     pub fn name(self) -> &'static str {

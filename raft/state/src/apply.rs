@@ -52,8 +52,12 @@ pub struct ApplyResult {
 impl ApplyResult {
     /// Takes all events, in order. The delta must have been written, because it loses its bulk deletions.
     pub fn take_events(&mut self) -> impl Iterator<Item = Event> + use<> {
-        let bulk = std::mem::take(&mut self.delta.bulk_deletions).into_iter().flat_map(BulkDeletion::into_events);
-        merge(std::mem::take(&mut self.events).into_iter(), bulk, |event| event.entry.revision_key())
+        let bulk = std::mem::take(&mut self.delta.bulk_deletions)
+            .into_iter()
+            .flat_map(BulkDeletion::into_events);
+        merge(std::mem::take(&mut self.events).into_iter(), bulk, |event| {
+            event.entry.revision_key()
+        })
     }
 }
 
@@ -100,10 +104,14 @@ impl State {
     /// When the value cannot be decrypted.
     pub fn load_record(&mut self, at: RevisionKey, record: &VersionRecord) -> Result<(), Refusal> {
         if record.payload.is_none() {
-            self.load_deletion(&record.key, IndexedVersion { at, create_revision: record.create_revision });
+            self.load_deletion(
+                &record.key,
+                IndexedVersion { at, create_revision: record.create_revision },
+            );
             return Ok(());
         }
-        let entry = Entry::from_record(at, record, &*self.keyring).ok_or(Refusal::NotDecryptable)?;
+        let entry =
+            Entry::from_record(at, record, &*self.keyring).ok_or(Refusal::NotDecryptable)?;
         let entry = self.siblings.share(entry);
         self.load_entries([entry]);
         Ok(())
@@ -114,7 +122,10 @@ impl State {
         let index = self.live.version_index.clone();
         self.live.put_all(entries.into_iter().inspect(|entry| {
             if is_indexed(entry.version, entry.value_len()) {
-                let version = IndexedVersion { at: entry.revision_key(), create_revision: entry.create_revision };
+                let version = IndexedVersion {
+                    at: entry.revision_key(),
+                    create_revision: entry.create_revision,
+                };
                 index.insert(&entry.key, version);
             }
         }));
@@ -160,7 +171,8 @@ impl State {
         while self.live.version_index.prune_some(scalars.compacted) {}
         self.entry_bytes = self.live.range(b"", None).map(|entry| entry_bytes(entry)).sum();
         if planted!(RevisionResetAfterRestore) {
-            self.live.scalars.revision = self.live.range(b"", None).map(|entry| entry.mod_revision).max().unwrap_or(1);
+            self.live.scalars.revision =
+                self.live.range(b"", None).map(|entry| entry.mod_revision).max().unwrap_or(1);
         }
         sound
     }
@@ -211,7 +223,11 @@ impl State {
     }
 
     /// As [`State::apply`]. Only the transactions of awaited commands read their ranges and have responses.
-    pub fn apply_for(&mut self, commands: &[SequencedCommand], is_awaited: &dyn Fn(CommandId) -> bool) -> ApplyResult {
+    pub fn apply_for(
+        &mut self,
+        commands: &[SequencedCommand],
+        is_awaited: &dyn Fn(CommandId) -> bool,
+    ) -> ApplyResult {
         let mut applied = ApplyResult::default();
         self.deleted_bytes = 0;
         self.responses = txn::ResponseBudget::default();
@@ -229,7 +245,11 @@ impl State {
                         Command::Attributed(attribution, _) => Some(attribution),
                         _ => None,
                     };
-                    self.history.record(attribution, &applied.events[first_event..], &mut applied.delta.history);
+                    self.history.record(
+                        attribution,
+                        &applied.events[first_event..],
+                        &mut applied.delta.history,
+                    );
                     self.unwritten.attribute(attribution, &sequenced.command);
                     self.note_contention(sequenced.command.object_writes(), &outcome);
                     let kept = outcome.without_responses();
@@ -291,17 +311,26 @@ impl State {
             Command::LeaseExpire { id, grant, epoch } => self.expire(*id, *grant, *epoch, applied),
             Command::OpenEpoch { .. } => {
                 self.live.scalars.epoch += 1;
-                Ok(Outcome::EpochOpened { epoch: self.live.scalars.epoch, revision: self.live.scalars.revision })
+                Ok(Outcome::EpochOpened {
+                    epoch: self.live.scalars.epoch,
+                    revision: self.live.scalars.revision,
+                })
             }
             Command::AllocateMemberId => Ok(self.allocate_member_id(applied)),
             Command::JoinToken { id, token } => Ok(self.set_token(id, token.as_ref(), applied)),
-            Command::ClaimJoinToken { id, unused, claimed } => self.claim_token(id, unused, claimed, applied),
+            Command::ClaimJoinToken { id, unused, claimed } => {
+                self.claim_token(id, unused, claimed, applied)
+            }
             Command::BumpRevision { by } => Ok(self.bump_revision(*by, applied)),
             Command::Compact { revision } => self.compact(*revision, applied),
             Command::Attributed(_, command) => Ok(self.apply_one(command, applied)),
-            Command::Premised(premise, command) if self.live.upholds(premise) => Ok(self.apply_one(command, applied)),
+            Command::Premised(premise, command) if self.live.upholds(premise) => {
+                Ok(self.apply_one(command, applied))
+            }
             Command::Premised(..) => Err(Refusal::FALSE_PREMISE),
-            Command::Identified(id, note, command) => Ok(self.identified(*id, note, command, applied)),
+            Command::Identified(id, note, command) => {
+                Ok(self.identified(*id, note, command, applied))
+            }
             Command::History(command) => {
                 let revision = self.live.scalars.revision;
                 self.history.apply(command, revision, &mut applied.delta.history);
@@ -311,7 +340,11 @@ impl State {
         outcome.unwrap_or_else(Outcome::Refused)
     }
 
-    fn object(&mut self, command: &ObjectCommand, applied: &mut ApplyResult) -> Result<Outcome, Refusal> {
+    fn object(
+        &mut self,
+        command: &ObjectCommand,
+        applied: &mut ApplyResult,
+    ) -> Result<Outcome, Refusal> {
         self.check_epoch(command.epoch)?;
         let live = self.live.get(&command.key).cloned();
         let lax = planted!(PreconditionIgnored) && planted_bugs::one_in(20);
@@ -326,15 +359,23 @@ impl State {
         }
         let mut change = Change::at(self.live.scalars.revision + 1);
         match &command.action {
-            Action::Put(payload) => self.put(&mut change, command.key.clone(), payload.clone(), 0, live)?,
+            Action::Put(payload) => {
+                self.put(&mut change, command.key.clone(), payload.clone(), 0, live)?
+            }
             Action::Delete => self.delete(&mut change, live.ok_or(Refusal::NotFound)?),
         }
         Ok(Outcome::Done { revision: self.commit(change, applied) })
     }
 
-    fn objects(&mut self, commands: &[ObjectCommand], applied: &mut ApplyResult) -> Result<Outcome, Refusal> {
-        let (before, events, records) = (self.live.clone(), applied.events.len(), applied.delta.records.len());
-        let outcomes: Result<Vec<_>, _> = commands.iter().map(|command| self.object(command, applied)).collect();
+    fn objects(
+        &mut self,
+        commands: &[ObjectCommand],
+        applied: &mut ApplyResult,
+    ) -> Result<Outcome, Refusal> {
+        let (before, events, records) =
+            (self.live.clone(), applied.events.len(), applied.delta.records.len());
+        let outcomes: Result<Vec<_>, _> =
+            commands.iter().map(|command| self.object(command, applied)).collect();
         if outcomes.is_err() {
             self.live = before;
             applied.events.truncate(events);
@@ -346,7 +387,9 @@ impl State {
     fn check_epoch(&self, epoch: Option<Epoch>) -> Result<(), Refusal> {
         let current = self.live.scalars.epoch;
         match epoch {
-            Some(epoch) if epoch != current && !planted!(NoEpochFence) => Err(Refusal::StaleEpoch { current }),
+            Some(epoch) if epoch != current && !planted!(NoEpochFence) => {
+                Err(Refusal::StaleEpoch { current })
+            }
             _ => Ok(()),
         }
     }
@@ -370,7 +413,8 @@ impl State {
             previous: previous.as_ref().map(|p| p.revision_key()),
         };
         // This covers a splice offset outside of the value too.
-        let mut entry = Entry::from_record(at, &record, &*self.keyring).ok_or(Refusal::NotDecryptable)?;
+        let mut entry =
+            Entry::from_record(at, &record, &*self.keyring).ok_or(Refusal::NotDecryptable)?;
         if let Some(previous) = &previous {
             // Indexes and views keep the key of the first version.
             entry.key = previous.key.clone();
@@ -391,7 +435,8 @@ impl State {
 
     /// Deletes live entries, which are in key order.
     fn delete_all(&mut self, change: &mut Change, entries: Vec<Arc<Entry>>) {
-        let bytes = entries.iter().map(|entry| entry.key.len() + entry.value_len() + CHANGE_OVERHEAD_BYTES);
+        let bytes =
+            entries.iter().map(|entry| entry.key.len() + entry.value_len() + CHANGE_OVERHEAD_BYTES);
         self.deleted_bytes += bytes.sum::<usize>();
         // The history of objects needs their events. Beside Kubernetes, no range or lease has an object.
         let has_objects = || entries.iter().any(|entry| entry.spliced().is_some());
@@ -428,7 +473,11 @@ impl State {
         self.live.scalars.revision = revision;
     }
 
-    fn compact(&mut self, requested: Revision, applied: &mut ApplyResult) -> Result<Outcome, Refusal> {
+    fn compact(
+        &mut self,
+        requested: Revision,
+        applied: &mut ApplyResult,
+    ) -> Result<Outcome, Refusal> {
         let off = planted!(CompactionAtDifferentPoints) && planted_bugs::one_in(3);
         let requested = requested.saturating_sub(Revision::from(off));
         let Scalars { compacted: floor, revision: current, .. } = self.live.scalars;
@@ -454,12 +503,19 @@ struct Change {
 
 impl Change {
     fn at(revision: Revision) -> Self {
-        Self { revision, events: Vec::new(), records: Vec::new(), bulk_deletions: Vec::new(), bulk_keys: 0 }
+        Self {
+            revision,
+            events: Vec::new(),
+            records: Vec::new(),
+            bulk_deletions: Vec::new(),
+            bulk_keys: 0,
+        }
     }
 
     /// The storage key of the next write.
     fn next_key(&self) -> RevisionKey {
-        let sub = u32::try_from(self.records.len() + self.bulk_keys).expect("a command of bounded size");
+        let sub =
+            u32::try_from(self.records.len() + self.bulk_keys).expect("a command of bounded size");
         RevisionKey { revision: self.revision, sub }
     }
 }

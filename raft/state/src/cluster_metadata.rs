@@ -108,7 +108,8 @@ impl ClusterMetadata {
                     Some(token) => self.tokens.insert(id.clone(), token.clone()),
                     None => self.tokens.remove(id),
                 };
-                let digest = |token: &Option<JoinToken>| token.as_ref().map_or(0, |token| token.digest(id));
+                let digest =
+                    |token: &Option<JoinToken>| token.as_ref().map_or(0, |token| token.digest(id));
                 self.replace(digest(&before), digest(token));
             }
         }
@@ -132,9 +133,21 @@ impl ClusterMetadata {
 
     /// The changes that follow from a change of the membership: ids of new members are allocated, those of removed ones
     /// retired.
-    pub(crate) fn after_membership_change(&self, before: &[u64], now: &[u64]) -> Vec<ClusterMetadataChange> {
-        let highest = now.iter().copied().max().filter(|id| *id > self.last_id).map(ClusterMetadataChange::LastId);
-        let gone = before.iter().filter(|id| !now.contains(id)).map(|id| ClusterMetadataChange::Retired(*id));
+    pub(crate) fn after_membership_change(
+        &self,
+        before: &[u64],
+        now: &[u64],
+    ) -> Vec<ClusterMetadataChange> {
+        let highest = now
+            .iter()
+            .copied()
+            .max()
+            .filter(|id| *id > self.last_id)
+            .map(ClusterMetadataChange::LastId);
+        let gone = before
+            .iter()
+            .filter(|id| !now.contains(id))
+            .map(|id| ClusterMetadataChange::Retired(*id));
         highest.into_iter().chain(gone).collect()
     }
 }
@@ -151,7 +164,11 @@ mod tests {
                 metadata.apply(&change);
             }
             assert_eq!(metadata.last_id(), last, "{before:?} to {now:?}");
-            assert_eq!(metadata.retired().iter().copied().collect::<Vec<_>>(), retired, "{before:?} to {now:?}");
+            assert_eq!(
+                metadata.retired().iter().copied().collect::<Vec<_>>(),
+                retired,
+                "{before:?} to {now:?}"
+            );
             assert_eq!(metadata.sum(), metadata.recomputed_sum(), "{before:?} to {now:?}");
         };
         check(&[], &[1, 2, 3], 3, &[]);

@@ -120,9 +120,9 @@ impl Command {
     /// The command without its attribution, premise and request id.
     pub fn unattributed(&self) -> &Self {
         match self {
-            Self::Attributed(_, command) | Self::Premised(_, command) | Self::Identified(_, _, command) => {
-                command.unattributed()
-            }
+            Self::Attributed(_, command)
+            | Self::Premised(_, command)
+            | Self::Identified(_, _, command) => command.unattributed(),
             other => other,
         }
     }

@@ -73,7 +73,11 @@ impl Layout {
     const OFFSET_UNIT: u32 = 4;
 
     fn object(splice_at: u32, is_sealed: bool) -> Option<Self> {
-        Some(Self(splice_at.checked_mul(Self::OFFSET_UNIT)? | Self::OBJECT | if is_sealed { Self::SEALED } else { 0 }))
+        Some(Self(
+            splice_at.checked_mul(Self::OFFSET_UNIT)?
+                | Self::OBJECT
+                | if is_sealed { Self::SEALED } else { 0 },
+        ))
     }
 }
 
@@ -126,8 +130,10 @@ impl Entry {
 
     /// This version with other JSON, as [`Payload::Object`] has it. `None` when the offset is outside of it.
     pub fn with_json(&self, json: &[u8], splice_at: u32) -> Option<Self> {
-        let (value, layout) =
-            (splice(json, splice_at, self.mod_revision)?, Layout::object(splice_at, self.is_sealed())?);
+        let (value, layout) = (
+            splice(json, splice_at, self.mod_revision)?,
+            Layout::object(splice_at, self.is_sealed())?,
+        );
         Some(Self { key: self.key.clone(), value, layout, forms: OnceBox::new(), ..*self })
     }
 
@@ -135,7 +141,13 @@ impl Entry {
     #[must_use]
     pub fn without_value(&self) -> Self {
         let value = StoredValue::Whole(Default::default());
-        Self { key: self.key.clone(), value, layout: Layout::OPAQUE, forms: OnceBox::new(), ..*self }
+        Self {
+            key: self.key.clone(),
+            value,
+            layout: Layout::OPAQUE,
+            forms: OnceBox::new(),
+            ..*self
+        }
     }
 
     /// Position of the spliced bytes `"resourceVersion":"N",` in the value; `None` for opaque values.
@@ -190,7 +202,11 @@ impl Entry {
         {
             return bytes.into();
         }
-        if self.spliced().is_some() { derived_size::derived_bytes(&self.key, &self.value()) } else { 0 }
+        if self.spliced().is_some() {
+            derived_size::derived_bytes(&self.key, &self.value())
+        } else {
+            0
+        }
     }
 
     /// About its memory when it shares nothing.
@@ -240,7 +256,8 @@ impl Entry {
     /// # Panics
     /// When two callers ask for different types.
     pub fn forms<T: Any + Send + Sync>(&self, make: impl FnOnce(&Entry) -> T) -> &T {
-        let forms: &(dyn Any + Send + Sync) = &**self.forms.get_or_init(|| Box::new(Box::new(make(self))));
+        let forms: &(dyn Any + Send + Sync) =
+            &**self.forms.get_or_init(|| Box::new(Box::new(make(self))));
         forms.downcast_ref().expect("one type of forms per entry")
     }
 
@@ -253,7 +270,10 @@ impl Entry {
     pub(crate) fn read_unspliced<T>(&self, read: impl FnOnce(&[u8], &[u8]) -> T) -> T {
         let value = self.value();
         let spliced = self.spliced().map_or(value.len()..value.len(), Spliced::range);
-        read(value.get(..spliced.start).unwrap_or_default(), value.get(spliced.end..).unwrap_or_default())
+        read(
+            value.get(..spliced.start).unwrap_or_default(),
+            value.get(spliced.end..).unwrap_or_default(),
+        )
     }
 
     /// Recomputes the digest from the bytes in memory. For an encrypted version, whose stored form is not in memory, the
@@ -262,14 +282,17 @@ impl Entry {
         if self.is_sealed() {
             return self.digest;
         }
-        let numbers = [self.mod_revision, self.create_revision, self.version, self.lease.cast_unsigned()];
+        let numbers =
+            [self.mod_revision, self.create_revision, self.version, self.lease.cast_unsigned()];
         self.read_unspliced(|head, tail| digest(&self.key, numbers, [head, tail]))
     }
 
     /// Whether proposed bytes equal this version's, so that a write would change nothing.
     pub fn same_as(&self, proposed: &[u8]) -> bool {
         self.read_unspliced(|head, tail| {
-            proposed.len() == head.len() + tail.len() && proposed.starts_with(head) && proposed.ends_with(tail)
+            proposed.len() == head.len() + tail.len()
+                && proposed.starts_with(head)
+                && proposed.ends_with(tail)
         })
     }
 }
@@ -304,7 +327,11 @@ impl<B: Deref<Target = [u8]>> VersionRecord<B> {
             Payload::Object { json, .. } => [json, &[]],
             Payload::Sealed { nonce, ciphertext, .. } => [nonce, ciphertext],
         };
-        Some(digest(&self.key, [revision, self.create_revision, self.version, self.lease.cast_unsigned()], stored))
+        Some(digest(
+            &self.key,
+            [revision, self.create_revision, self.version, self.lease.cast_unsigned()],
+            stored,
+        ))
     }
 }
 
@@ -326,8 +353,16 @@ pub(crate) mod tests {
 
     pub(crate) fn entry(key: &str, payload: Payload, revision: Revision) -> Entry {
         let (key, payload) = (Bytes::from(key.to_owned()), Some(payload));
-        let record = VersionRecord { key, payload, create_revision: 2, version: 1, lease: 0, previous: None };
-        Entry::from_record(RevisionKey { revision, sub: 0 }, &record, &NoKeys).expect("an open value")
+        let record = VersionRecord {
+            key,
+            payload,
+            create_revision: 2,
+            version: 1,
+            lease: 0,
+            previous: None,
+        };
+        Entry::from_record(RevisionKey { revision, sub: 0 }, &record, &NoKeys)
+            .expect("an open value")
     }
 
     /// The JSON begins with its metadata.
@@ -341,8 +376,13 @@ pub(crate) mod tests {
         for length in 0..bytes.len() {
             let (key, value) = bytes[..length].split_at(length * 7919 % 301 % (length + 1));
             let numbers = [1, 2, 3, 4];
-            let whole =
-                [&(key.len() as u64).to_le_bytes(), key, numbers.map(u64::to_le_bytes).as_flattened(), value].concat();
+            let whole = [
+                &(key.len() as u64).to_le_bytes(),
+                key,
+                numbers.map(u64::to_le_bytes).as_flattened(),
+                value,
+            ]
+            .concat();
             for cut in [0, value.len() / 3, value.len()] {
                 assert_eq!(
                     digest(key, numbers, value.split_at(cut).into()),

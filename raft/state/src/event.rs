@@ -25,7 +25,12 @@ pub struct Event {
 
 impl Event {
     pub(crate) fn deletion(live: Arc<Entry>, at: RevisionKey) -> Self {
-        Self { revision: at.revision, entry: Arc::new(live.deleted_at(at)), previous: Some(live), deleted: true }
+        Self {
+            revision: at.revision,
+            entry: Arc::new(live.deleted_at(at)),
+            previous: Some(live),
+            deleted: true,
+        }
     }
 
     /// About the memory that it takes when it shares nothing.

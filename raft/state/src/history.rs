@@ -43,7 +43,11 @@ pub trait History: Send + Sync + 'static {
     fn page(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, ChangePage>;
 
     /// The result of [`walk_back`] over the stored versions.
-    fn versions_at(&self, later: Vec<RevisionKey>, revision: Revision) -> BoxFuture<'_, Option<Vec<StoredVersion>>>;
+    fn versions_at(
+        &self,
+        later: Vec<RevisionKey>,
+        revision: Revision,
+    ) -> BoxFuture<'_, Option<Vec<StoredVersion>>>;
 }
 
 /// A version with its storage key.
@@ -85,7 +89,10 @@ impl StoredChange {
     pub fn event_without_previous(&self, keyring: &dyn Keyring) -> Option<Event> {
         let deleted = self.record.payload.is_none();
         // A deletion has no value: all that is left of the key is its name.
-        let nothing = || VersionRecord { payload: Some(Payload::Opaque(Bytes::new())), ..self.record.clone() };
+        let nothing = || VersionRecord {
+            payload: Some(Payload::Opaque(Bytes::new())),
+            ..self.record.clone()
+        };
         let entry = match deleted {
             true => Entry::from_record(self.at, &nothing(), keyring)?,
             false => Entry::from_record(self.at, &self.record, keyring)?,

@@ -123,7 +123,10 @@ mod tests {
         check(&KeyRange::prefix(Bytes::from_static(b"ab")), "abz", true);
         check(&KeyRange::prefix(Bytes::from_static(b"ab")), "ac", false);
         check(&KeyRange::prefix(Bytes::new()), "anything", true);
-        assert_eq!(KeyRange::prefix(Bytes::from_static(&[1, 255])).end, RangeEnd::Before(Bytes::from_static(&[2])));
+        assert_eq!(
+            KeyRange::prefix(Bytes::from_static(&[1, 255])).end,
+            RangeEnd::Before(Bytes::from_static(&[2]))
+        );
     }
 
     #[test]

@@ -50,7 +50,8 @@ pub use cluster_metadata::{ClusterMetadata, ClusterMetadataChange, JoinToken};
 pub use command::feature::{FEATURE_LEVEL, Feature};
 pub use command::request_id::RequestId;
 pub use command::{
-    Action, Attribution, Author, Command, CommandId, Expect, HistoryCommand, ObjectCommand, SequencedCommand,
+    Action, Attribution, Author, Command, CommandId, Expect, HistoryCommand, ObjectCommand,
+    SequencedCommand,
 };
 pub use entry::{Entry, Siblings};
 pub use event::Event;

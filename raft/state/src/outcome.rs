@@ -76,9 +76,11 @@ impl Outcome {
     #[must_use]
     pub fn without_responses(&self) -> Self {
         match self {
-            Self::Txn { revision, succeeded, .. } => {
-                Self::Txn { revision: *revision, succeeded: *succeeded, responses: OpResponses::default() }
-            }
+            Self::Txn { revision, succeeded, .. } => Self::Txn {
+                revision: *revision,
+                succeeded: *succeeded,
+                responses: OpResponses::default(),
+            },
             other => other.clone(),
         }
     }

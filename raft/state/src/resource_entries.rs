@@ -27,7 +27,8 @@ impl ResourceEntries {
 /// Entries are equal when they are the same version of the same key.
 impl PartialEq for Entry {
     fn eq(&self, other: &Self) -> bool {
-        std::ptr::eq(self, other) || (self.revision_key(), self.digest) == (other.revision_key(), other.digest)
+        std::ptr::eq(self, other)
+            || (self.revision_key(), self.digest) == (other.revision_key(), other.digest)
     }
 }
 

@@ -41,7 +41,9 @@ impl RetryWindow {
     /// Adds an outcome.
     pub fn remember(&mut self, id: CommandId, outcome: Outcome) {
         self.sum = self.sum.wrapping_add(outcome.digest(id));
-        if let Some(before) = self.boots.entry(id.boot).or_default().outcomes.insert(id.sequence, outcome) {
+        if let Some(before) =
+            self.boots.entry(id.boot).or_default().outcomes.insert(id.sequence, outcome)
+        {
             self.sum = self.sum.wrapping_sub(before.digest(id));
         }
     }
@@ -55,7 +57,10 @@ impl RetryWindow {
     pub fn forget(&mut self, boot: u64, low_water: u64) -> Option<u64> {
         let entry = self.boots.entry(boot).or_default();
         let excess = entry.outcomes.len().saturating_sub(OUTCOMES_PER_BOOT_MAX);
-        let bound = excess.checked_sub(1).and_then(|last| entry.outcomes.keys().nth(last).copied()).unwrap_or(0);
+        let bound = excess
+            .checked_sub(1)
+            .and_then(|last| entry.outcomes.keys().nth(last).copied())
+            .unwrap_or(0);
         let mark = low_water.max(bound);
         if mark <= entry.low_water {
             return None;

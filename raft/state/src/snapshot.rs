@@ -59,7 +59,8 @@ pub fn partition(key: &[u8]) -> &[u8] {
     if !key.starts_with(ROOT) {
         return none;
     }
-    let mut slashes = key.iter().enumerate().skip(ROOT.len()).filter(|(_, b)| **b == b'/').map(|(i, _)| i);
+    let mut slashes =
+        key.iter().enumerate().skip(ROOT.len()).filter(|(_, b)| **b == b'/').map(|(i, _)| i);
     match (slashes.next(), slashes.next()) {
         (Some(_), Some(end)) => &key[..=end],
         _ => none,
@@ -69,7 +70,8 @@ pub fn partition(key: &[u8]) -> &[u8] {
 impl Snapshot {
     /// A view of some entries alone, as they were at a revision.
     pub fn of(revision: Revision, entries: impl IntoIterator<Item = Arc<Entry>>) -> Self {
-        let mut snapshot = Self { scalars: Scalars { revision, ..Scalars::default() }, ..Self::default() };
+        let mut snapshot =
+            Self { scalars: Scalars { revision, ..Scalars::default() }, ..Self::default() };
         snapshot.put_all(entries);
         snapshot
     }
@@ -153,7 +155,8 @@ impl Snapshot {
 
     /// Whether both are known to have the same leases and lease epoch, in O(1).
     pub fn has_same_leases(&self, other: &Self) -> bool {
-        let is_same = self.leases.ptr_eq(&other.leases) || (self.leases.is_empty() && other.leases.is_empty());
+        let is_same = self.leases.ptr_eq(&other.leases)
+            || (self.leases.is_empty() && other.leases.is_empty());
         is_same && self.lease_epoch() == other.lease_epoch()
     }
 
@@ -182,16 +185,25 @@ impl Snapshot {
     pub fn contended_quota(&self) -> Option<&Entry> {
         /// The controller's counts lose once or twice to any steady stream of charges, and can wait.
         const LOSSES_MIN: u32 = 3;
-        self.lost_updates.as_ref().filter(|(_, losses)| *losses >= LOSSES_MIN).map(|(quota, _)| &**quota)
+        self.lost_updates
+            .as_ref()
+            .filter(|(_, losses)| *losses >= LOSSES_MIN)
+            .map(|(quota, _)| &**quota)
     }
 
     /// The keys attached to a lease, in key order.
     pub fn attached(&self, lease: i64) -> impl Iterator<Item = &Bytes> {
-        self.attached.range((lease, Bytes::new())..).take_while(move |(id, _)| *id == lease).map(|(_, key)| key)
+        self.attached
+            .range((lease, Bytes::new())..)
+            .take_while(move |(id, _)| *id == lease)
+            .map(|(_, key)| key)
     }
 
     /// Live entries of a range, in key order.
-    pub fn between<'a>(&'a self, keys: &KeyRange) -> Box<dyn Iterator<Item = &'a Arc<Entry>> + Send + 'a> {
+    pub fn between<'a>(
+        &'a self,
+        keys: &KeyRange,
+    ) -> Box<dyn Iterator<Item = &'a Arc<Entry>> + Send + 'a> {
         if keys.is_single() {
             return Box::new(self.get(&keys.start).into_iter());
         }
@@ -209,7 +221,8 @@ impl Snapshot {
             .flat_map(move |(_, entries)| inside(entries, &for_named))
             .peekable();
         let nameless = self.partitions.get(&b""[..]).into_iter();
-        let mut nameless = nameless.flat_map(move |entries| inside(entries, &for_nameless)).peekable();
+        let mut nameless =
+            nameless.flat_map(move |entries| inside(entries, &for_nameless)).peekable();
         Box::new(std::iter::from_fn(move || match (named.peek(), nameless.peek()) {
             (Some(a), Some(b)) if b.key < a.key => nameless.next(),
             (Some(_), _) => named.next(),
@@ -235,8 +248,14 @@ impl Snapshot {
             Some(after) if after >= prefix => after,
             _ => prefix,
         };
-        let keys = KeyRange { start: Bytes::copy_from_slice(start), end: KeyRange::prefix(prefix.to_vec().into()).end };
-        Box::new(self.between(&keys).filter(move |entry| after.is_none_or(|after| entry.key[..] > *after)))
+        let keys = KeyRange {
+            start: Bytes::copy_from_slice(start),
+            end: KeyRange::prefix(prefix.to_vec().into()).end,
+        };
+        Box::new(
+            self.between(&keys)
+                .filter(move |entry| after.is_none_or(|after| entry.key[..] > *after)),
+        )
     }
 
     /// How many live entries start with `prefix`: O(1) for a whole resource, else O(matches).
@@ -259,19 +278,29 @@ impl Snapshot {
     }
 
     /// Puts an entry, and those of the next ones that follow it in its tree.
-    fn put_run(&mut self, entry: Arc<Entry>, next: &mut Peekable<impl Iterator<Item = Arc<Entry>>>) {
+    fn put_run(
+        &mut self,
+        entry: Arc<Entry>,
+        next: &mut Peekable<impl Iterator<Item = Arc<Entry>>>,
+    ) {
         self.scalars.hash = self.scalars.hash.wrapping_add(entry.digest);
         let (key, lease) = (entry.key.clone(), entry.lease);
         let home = partition(&key);
         let policy = is_policy(home).then(|| entry.clone());
         let mut following = |gap: Gap<'_>| {
-            let fits = |next: &Arc<Entry>| gap.contains(&next.key) && next.lease == 0 && partition(&next.key) == home;
+            let fits = |next: &Arc<Entry>| {
+                gap.contains(&next.key) && next.lease == 0 && partition(&next.key) == home
+            };
             next.next_if(|next| policy.is_none() && fits(next))
                 .inspect(|next| self.scalars.hash = self.scalars.hash.wrapping_add(next.digest))
         };
         let replaced = match self.partitions.get_mut(home) {
             Some(entries) => entries.insert(entry, &mut following),
-            None => self.partitions.entry(Bytes::copy_from_slice(home)).or_default().insert(entry, &mut following),
+            None => self
+                .partitions
+                .entry(Bytes::copy_from_slice(home))
+                .or_default()
+                .insert(entry, &mut following),
         };
         if let Some(replaced) = &replaced {
             self.scalars.hash = self.scalars.hash.wrapping_sub(replaced.digest);
@@ -353,7 +382,8 @@ mod tests {
     use super::*;
 
     fn entry(key: &str, value: &str, digest: u128) -> Arc<Entry> {
-        let mut entry = crate::entry::tests::entry(key, crate::Payload::Opaque(value.to_owned().into()), 2);
+        let mut entry =
+            crate::entry::tests::entry(key, crate::Payload::Opaque(value.to_owned().into()), 2);
         entry.digest = entry.digest.wrapping_add(digest);
         Arc::new(entry)
     }
@@ -378,7 +408,11 @@ mod tests {
         }
         state.remove(b"free7");
         for bytes_max in [1, 100, u64::MAX] {
-            assert_eq!(scrubbed(&state, bytes_max).hash, state.expected_scrub_hash(), "{bytes_max} bytes at a time");
+            assert_eq!(
+                scrubbed(&state, bytes_max).hash,
+                state.expected_scrub_hash(),
+                "{bytes_max} bytes at a time"
+            );
         }
         // As if a bit of the entry had flipped since its digest was taken.
         state.put(entry("free8", "value", 1));
@@ -387,7 +421,9 @@ mod tests {
 
     #[test]
     fn keys_are_partitioned_by_resource() {
-        let check = |key: &str, expected: &str| assert_eq!(partition(key.as_bytes()), expected.as_bytes(), "{key}");
+        let check = |key: &str, expected: &str| {
+            assert_eq!(partition(key.as_bytes()), expected.as_bytes(), "{key}")
+        };
         check("/registry/core/pods/default/web", "/registry/core/pods/");
         check("/registry/core/nodes/n1", "/registry/core/nodes/");
         check("/registry/core/pods/", "/registry/core/pods/");

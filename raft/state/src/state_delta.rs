@@ -51,6 +51,7 @@ pub(crate) fn merge<T>(
     let mut left = left.peekable();
     let mut right = right.peekable();
     std::iter::from_fn(move || {
-        left.next_if(|next| right.peek().is_none_or(|other| key(next) < key(other))).or_else(|| right.next())
+        left.next_if(|next| right.peek().is_none_or(|other| key(next) < key(other)))
+            .or_else(|| right.next())
     })
 }

@@ -80,7 +80,9 @@ mod tests {
 
     use bytes::Bytes;
 
-    use crate::{ClusterMetadataChange, Command, JoinToken, Keyring, Payload, SequencedCommand, State};
+    use crate::{
+        ClusterMetadataChange, Command, JoinToken, Keyring, Payload, SequencedCommand, State,
+    };
 
     use super::*;
 
@@ -118,7 +120,8 @@ mod tests {
     }
 
     fn token(name: Option<&str>, expires_s: u64) -> ClusterMetadataChange {
-        let token = JoinToken { hash: [7; 32], replica: false, name: name.map(str::to_owned), expires_s };
+        let token =
+            JoinToken { hash: [7; 32], replica: false, name: name.map(str::to_owned), expires_s };
         ClusterMetadataChange::Token("t".to_owned(), Some(token))
     }
 
@@ -135,11 +138,20 @@ mod tests {
         check("the revision", &scalars(|scalars| scalars.revision += 1));
         check("the floor", &scalars(|scalars| scalars.compacted -= 1));
         check("grants so far", &scalars(|scalars| scalars.grants += 1));
-        check("two numbers that changed places", &scalars(|s| (s.epoch, s.lease_epoch) = (s.epoch + 1, s.epoch)));
-        check("member ids allocated", &|state| state.load_cluster_metadata(&ClusterMetadataChange::LastId(4)));
-        check("a retired member", &|state| state.load_cluster_metadata(&ClusterMetadataChange::Retired(2)));
+        check(
+            "two numbers that changed places",
+            &scalars(|s| (s.epoch, s.lease_epoch) = (s.epoch + 1, s.epoch)),
+        );
+        check("member ids allocated", &|state| {
+            state.load_cluster_metadata(&ClusterMetadataChange::LastId(4))
+        });
+        check("a retired member", &|state| {
+            state.load_cluster_metadata(&ClusterMetadataChange::Retired(2))
+        });
         check("a token", &|state| state.load_cluster_metadata(&token(None, 5)));
-        check("an outcome", &|state| state.load_outcome(9, 1, Outcome::MemberIdAllocated { id: 4 }));
+        check("an outcome", &|state| {
+            state.load_outcome(9, 1, Outcome::MemberIdAllocated { id: 4 })
+        });
         check("a low-water mark", &|state| state.load_low_water(1, 1));
         check("a lease", &|state| state.load_lease(5, crate::Lease { ttl_s: 9, grant: 1 }));
     }

@@ -24,7 +24,11 @@ pub trait Store: Send + Sync + 'static {
     /// Proposes commands and returns their outcomes, in order. The commands share a log entry if possible; other callers'
     /// commands may be applied between them. It returns when they are applied **on this member**, so that a later
     /// [`Store::snapshot`] holds them. An error applies to all of the commands, and says whether they may have been applied.
-    fn propose(&self, commands: Vec<Command>, deadline: Instant) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>>;
+    fn propose(
+        &self,
+        commands: Vec<Command>,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>>;
 
     /// As [`Store::propose`], for writes that may take a full store above its memory budget.
     fn propose_exempt(
@@ -37,10 +41,18 @@ pub trait Store: Send + Sync + 'static {
     }
 
     /// Returns a snapshot that is as fresh as `level` requires.
-    fn read(&self, level: ReadLevel, deadline: Instant) -> BoxFuture<'_, Result<Snapshot, ReadError>>;
+    fn read(
+        &self,
+        level: ReadLevel,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Snapshot, ReadError>>;
 
     /// Reads a part of the state at an exact revision. Unlike [`ReadLevel::Exact`], it need not load the old values of other keys.
-    fn read_past(&self, read: PastRead, deadline: Instant) -> BoxFuture<'_, Result<PastState, ReadError>> {
+    fn read_past(
+        &self,
+        read: PastRead,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<PastState, ReadError>> {
         let whole = self.read(ReadLevel::Exact(read.revision), deadline);
         Box::pin(async move { Ok(PastState::whole(whole.await?)) })
     }
@@ -67,8 +79,11 @@ pub trait Store: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<Vec<Option<LeaseTime>>, ReadError>>;
 
     /// The time that leases have left; `None` for one that does not exist.
-    fn lease_times(&self, ids: Vec<i64>, deadline: Instant)
-    -> BoxFuture<'_, Result<Vec<Option<LeaseTime>>, ReadError>>;
+    fn lease_times(
+        &self,
+        ids: Vec<i64>,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Vec<Option<LeaseTime>>, ReadError>>;
 
     /// The state of this member and its cluster. Changes can be awaited, but for those of the applied index and the revision alone.
     fn status(&self) -> watch::Receiver<StoreStatus>;
@@ -275,7 +290,9 @@ pub struct Member {
 }
 
 /// The intended role of a member. The leader brings the voters in line with it, one safe change at a time.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub enum MemberKind {
     /// A voter, as soon as it has caught up and the number of voters would stay odd.
     #[default]

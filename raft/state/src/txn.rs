@@ -158,7 +158,9 @@ pub struct Bounds {
 
 impl Bounds {
     fn admits(&self, entry: &Entry) -> bool {
-        let within = |value: Revision, min: Revision, max: Revision| value >= min && (max == 0 || value <= max);
+        let within = |value: Revision, min: Revision, max: Revision| {
+            value >= min && (max == 0 || value <= max)
+        };
         within(entry.mod_revision, self.min_mod, self.max_mod)
             && within(entry.create_revision, self.min_create, self.max_create)
     }

@@ -7,7 +7,9 @@ use crate::Revision;
 use crate::payload::Payload;
 
 /// The storage key of a version: its revision, and its number among the changes of that revision (etcd's `main` and `sub`).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct RevisionKey {
     /// The revision.
     pub revision: Revision,

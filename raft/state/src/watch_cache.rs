@@ -18,7 +18,8 @@ use self::recent_events::RecentEvents;
 use self::subscriptions::{Subscription, Subscriptions, Wakeups};
 use crate::history::{ChangePage, History, StoredChange};
 use crate::store::{
-    BoxFuture, Cursor, DiskReadLimit, DiskReadPermit, EventBatch, PastRead, PastState, ReadError, WatchError,
+    BoxFuture, Cursor, DiskReadLimit, DiskReadPermit, EventBatch, PastRead, PastState, ReadError,
+    WatchError,
 };
 use crate::{Entry, Event, KeyRange, Keyring, Revision, RevisionKey, Snapshot};
 
@@ -47,7 +48,11 @@ pub struct WatchCache {
 
 impl WatchCache {
     /// A cache that starts at a snapshot. Older events come from `history`.
-    pub fn new(snapshot: Snapshot, history: Arc<dyn History>, keyring: Arc<dyn Keyring>) -> Arc<Self> {
+    pub fn new(
+        snapshot: Snapshot,
+        history: Arc<dyn History>,
+        keyring: Arc<dyn Keyring>,
+    ) -> Arc<Self> {
         let revision = snapshot.revision();
         Arc::new(Self {
             snapshot: RwLock::new(snapshot),
@@ -82,16 +87,23 @@ impl WatchCache {
         let mut subscriptions = self.subscriptions();
         let wakeups = subscriptions.end_all();
         if !planted!(EventsKeptAcrossSnapshot) {
-            *self.ring.write().unwrap_or_else(PoisonError::into_inner) = RecentEvents::new(snapshot.revision());
+            *self.ring.write().unwrap_or_else(PoisonError::into_inner) =
+                RecentEvents::new(snapshot.revision());
         }
         self.replace_snapshot(snapshot, subscriptions);
         wakeups.wake();
     }
 
-    fn replace_snapshot(&self, snapshot: Snapshot, mut subscriptions: MutexGuard<'_, Subscriptions>) {
+    fn replace_snapshot(
+        &self,
+        snapshot: Snapshot,
+        mut subscriptions: MutexGuard<'_, Subscriptions>,
+    ) {
         let revision = snapshot.revision();
-        let _freed_without_locks =
-            std::mem::replace(&mut *self.snapshot.write().unwrap_or_else(PoisonError::into_inner), snapshot);
+        let _freed_without_locks = std::mem::replace(
+            &mut *self.snapshot.write().unwrap_or_else(PoisonError::into_inner),
+            snapshot,
+        );
         subscriptions.revision = revision;
         drop(subscriptions);
         self.revision.send_replace(revision);
@@ -173,9 +185,17 @@ impl WatchCache {
     }
 
     /// Sets a read's keys back to their stored versions.
-    async fn load_old_versions(&self, read: &PastRead, state: &mut PastState) -> Result<(), WatchError> {
+    async fn load_old_versions(
+        &self,
+        read: &PastRead,
+        state: &mut PastState,
+    ) -> Result<(), WatchError> {
         let revision = read.revision;
-        let changed = ChangedKeys::find(read, &state.snapshot, self.later_versions(read, &state.snapshot).await?);
+        let changed = ChangedKeys::find(
+            read,
+            &state.snapshot,
+            self.later_versions(read, &state.snapshot).await?,
+        );
         state.count = Some(changed.count);
         changed.created.into_iter().for_each(|key| state.snapshot.remove(&key));
 
@@ -186,9 +206,14 @@ impl WatchCache {
                 return Err(self.compacted(revision).await);
             };
             for (at, record) in versions {
-                let failed =
-                    || WatchError::Stopping(format!("the value of revision {} cannot be decrypted", at.revision));
-                let entry = Arc::new(Entry::from_record(at, &record, &*self.keyring).ok_or_else(failed)?);
+                let failed = || {
+                    WatchError::Stopping(format!(
+                        "the value of revision {} cannot be decrypted",
+                        at.revision
+                    ))
+                };
+                let entry =
+                    Arc::new(Entry::from_record(at, &record, &*self.keyring).ok_or_else(failed)?);
                 state.loaded_bytes += entry.size_bytes();
                 state.snapshot.put(entry.clone());
                 rest = &rest[1..];
@@ -202,13 +227,20 @@ impl WatchCache {
     }
 
     /// A later version of each key of a read that has been deleted since, and of some that were updated, in key order.
-    async fn later_versions(&self, read: &PastRead, latest: &Snapshot) -> Result<LaterVersions, WatchError> {
+    async fn later_versions(
+        &self,
+        read: &PastRead,
+        latest: &Snapshot,
+    ) -> Result<LaterVersions, WatchError> {
         let revision = read.revision;
-        let Some(mut found) = latest.version_index.first_after(&read.keys, revision, latest.revision()) else {
+        let Some(mut found) =
+            latest.version_index.first_after(&read.keys, revision, latest.revision())
+        else {
             return Err(self.compacted(revision).await);
         };
         let unindexed = latest.version_index.dropped().min(latest.revision());
-        let is_live = || latest.get(&read.keys.start).is_some_and(|entry| entry.create_revision <= revision);
+        let is_live =
+            || latest.get(&read.keys.start).is_some_and(|entry| entry.create_revision <= revision);
         if revision >= unindexed || (read.keys.is_single() && is_live()) {
             return Ok(found);
         }
@@ -219,7 +251,8 @@ impl WatchCache {
             let Some(last) = changes.last() else { return Err(self.compacted(revision).await) };
             next = rest.unwrap_or(RevisionKey::after(last.at.revision));
             for StoredChange { at, record, .. } in changes {
-                let is_first = record.previous.is_some_and(|previous| previous.revision <= revision);
+                let is_first =
+                    record.previous.is_some_and(|previous| previous.revision <= revision);
                 if is_first && at.revision <= unindexed && read.keys.contains(&record.key) {
                     found.push((record.key[..].into(), at));
                 }
@@ -254,7 +287,9 @@ impl WatchCache {
                 false => stored.event(&*self.keyring),
             }?;
             // The controllers keep entries, which must not be second copies of the live ones.
-            if let Some(live) = latest.get(&event.entry.key).filter(|live| live.revision_key() == stored.at) {
+            if let Some(live) =
+                latest.get(&event.entry.key).filter(|live| live.revision_key() == stored.at)
+            {
                 event.entry = live.clone();
             }
             Some(event)
@@ -262,18 +297,28 @@ impl WatchCache {
         match page.iter().map(event).collect() {
             Some(events) => Ok((events, rest)),
             None if page.iter().any(StoredChange::is_compacted) => Err(self.compacted(after).await),
-            None => Err(WatchError::Stopping(format!("an event after revision {after} cannot be decrypted"))),
+            None => Err(WatchError::Stopping(format!(
+                "an event after revision {after} cannot be decrypted"
+            ))),
         }
     }
 
     /// Checks that no event above `after` is compacted, and returns the compaction floor.
-    fn check_not_compacted(&self, after: Revision, oldest: OldestEvent) -> Result<Revision, WatchError> {
+    fn check_not_compacted(
+        &self,
+        after: Revision,
+        oldest: OldestEvent,
+    ) -> Result<Revision, WatchError> {
         let floor = self.snapshot().compacted();
         let lowest = match oldest {
             OldestEvent::AboveFloor => floor,
             OldestEvent::Floor => floor.saturating_sub(1),
         };
-        if after < lowest { Err(WatchError::Compacted { requested: after, floor }) } else { Ok(floor) }
+        if after < lowest {
+            Err(WatchError::Compacted { requested: after, floor })
+        } else {
+            Ok(floor)
+        }
     }
 
     /// The error for history above `requested` that was compacted while it was read. The compaction, or the installed
@@ -298,7 +343,11 @@ impl WatchCache {
     ///
     /// # Errors
     /// When events above `after` are compacted.
-    pub fn watch(self: &Arc<Self>, prefix: &[u8], after: Revision) -> Result<Box<dyn Cursor>, WatchError> {
+    pub fn watch(
+        self: &Arc<Self>,
+        prefix: &[u8],
+        after: Revision,
+    ) -> Result<Box<dyn Cursor>, WatchError> {
         self.cursor(prefix, after, OldestEvent::AboveFloor)
     }
 
@@ -307,7 +356,11 @@ impl WatchCache {
     ///
     /// # Errors
     /// When events from `first` on are compacted.
-    pub fn watch_from(self: &Arc<Self>, prefix: &[u8], first: Revision) -> Result<Box<dyn Cursor>, WatchError> {
+    pub fn watch_from(
+        self: &Arc<Self>,
+        prefix: &[u8],
+        first: Revision,
+    ) -> Result<Box<dyn Cursor>, WatchError> {
         self.cursor(prefix, first.saturating_sub(1), OldestEvent::Floor)
     }
 
@@ -319,7 +372,11 @@ impl WatchCache {
     ) -> Result<Box<dyn Cursor>, WatchError> {
         let floor = self.check_not_compacted(after, oldest)?;
         let after = if planted!(EventLostAtResume) { after + 1 } else { after };
-        let after = if planted!(EventRepeatedAtResume) { after.saturating_sub(1).max(floor) } else { after };
+        let after = if planted!(EventRepeatedAtResume) {
+            after.saturating_sub(1).max(floor)
+        } else {
+            after
+        };
         let prefix = Arc::<[u8]>::from(prefix);
         let mut cursor = WatchCacheCursor {
             feed: self.clone(),
@@ -360,7 +417,8 @@ impl ChangedKeys {
         let mut changed = Self::default();
         loop {
             let is_wanted = changed.count < read.limit;
-            let next_indexed = indexed.next_if(|(key, _)| live.peek().is_none_or(|entry| *key <= entry.key));
+            let next_indexed =
+                indexed.next_if(|(key, _)| live.peek().is_none_or(|entry| *key <= entry.key));
             let at = if let Some((key, at)) = next_indexed {
                 live.next_if(|entry| entry.key == key);
                 at
@@ -430,7 +488,10 @@ impl WatchCacheCursor {
                 if let (None, Some(limit)) = (&permit, &self.limit) {
                     permit = Some(limit.reserve().await);
                 }
-                let (page, rest) = self.feed.stored_events(RevisionKey::after(batch.progress), self.oldest).await?;
+                let (page, rest) = self
+                    .feed
+                    .stored_events(RevisionKey::after(batch.progress), self.oldest)
+                    .await?;
                 if let Some(rest) = rest {
                     // The next calls take this revision in parts, all with this permit.
                     self.permit = permit;
@@ -439,7 +500,8 @@ impl WatchCacheCursor {
                     return Ok(batch);
                 }
                 // The oldest revision may have no event: the first of all, or a compacted deletion.
-                if page.is_empty() && batch.progress + 1 == self.feed.snapshot().compacted().max(1) {
+                if page.is_empty() && batch.progress + 1 == self.feed.snapshot().compacted().max(1)
+                {
                     batch.progress += 1;
                 }
                 for event in page {
@@ -457,7 +519,10 @@ impl WatchCacheCursor {
             if planted!(EventsKeptAcrossSnapshot) && from_ring && batch.events.len() < max {
                 batch.progress = batch.progress.max(stop_at);
             }
-            if batch.events.len() >= max || read_bytes >= HISTORY_BYTES_MAX || batch.progress >= stop_at {
+            if batch.events.len() >= max
+                || read_bytes >= HISTORY_BYTES_MAX
+                || batch.progress >= stop_at
+            {
                 if planted!(BookmarkAheadOfEvents) && batch.progress < stop_at {
                     batch.progress = stop_at;
                 }
@@ -475,7 +540,9 @@ impl WatchCacheCursor {
         if events.first().is_none_or(|event| event.revision != first.revision) {
             return Err(self.feed.compacted(self.position).await);
         }
-        events.retain(|event| event.revision == first.revision && event.entry.key.starts_with(&self.prefix));
+        events.retain(|event| {
+            event.revision == first.revision && event.entry.key.starts_with(&self.prefix)
+        });
         self.rest = rest;
         if rest.is_none() {
             self.position = first.revision;

@@ -6,12 +6,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::prelude::*;
 use raft_state::{
-    Action, Command, CommandId, Expect, ObjectCommand, Outcome, Payload, Refusal, SequencedCommand, State,
+    Action, Command, CommandId, Expect, ObjectCommand, Outcome, Payload, Refusal, SequencedCommand,
+    State,
 };
 use tests_solo::TestKeyring;
 
 fn json(text: &str) -> Payload {
-    Payload::Object { json: Bytes::from(format!(r#"{{"metadata":{{"name":"{text}"}}}}"#)), splice_at: 13 }
+    Payload::Object {
+        json: Bytes::from(format!(r#"{{"metadata":{{"name":"{text}"}}}}"#)),
+        splice_at: 13,
+    }
 }
 
 fn commands() -> impl Strategy<Value = Vec<(u8, u8, bool, u8)>> {
@@ -19,7 +23,10 @@ fn commands() -> impl Strategy<Value = Vec<(u8, u8, bool, u8)>> {
 }
 
 /// Key, expectation and action of a drawn command; `At` expects a revision of the model's or a wrong one.
-fn command(model: &BTreeMap<Bytes, u64>, (key, expect, delete, seed): (u8, u8, bool, u8)) -> ObjectCommand {
+fn command(
+    model: &BTreeMap<Bytes, u64>,
+    (key, expect, delete, seed): (u8, u8, bool, u8),
+) -> ObjectCommand {
     let key = Bytes::from(format!("/registry/core/pods/default/{key}"));
     let expect = match expect {
         0 => Expect::Absent,
@@ -32,12 +39,18 @@ fn command(model: &BTreeMap<Bytes, u64>, (key, expect, delete, seed): (u8, u8, b
 }
 
 /// What should come of it, by the naive model.
-fn expected(model: &mut BTreeMap<Bytes, u64>, revision: &mut u64, command: &ObjectCommand) -> Outcome {
+fn expected(
+    model: &mut BTreeMap<Bytes, u64>,
+    revision: &mut u64,
+    command: &ObjectCommand,
+) -> Outcome {
     let live = model.get(&command.key).copied();
     let refusal = match (command.expect, live, &command.action) {
         (Expect::Absent, Some(mod_revision), _) => Some(Refusal::Exists { mod_revision }),
         (Expect::At(_), None, _) | (_, None, Action::Delete) => Some(Refusal::NotFound),
-        (Expect::At(at), Some(mod_revision), _) if at != mod_revision => Some(Refusal::Conflict { mod_revision }),
+        (Expect::At(at), Some(mod_revision), _) if at != mod_revision => {
+            Some(Refusal::Conflict { mod_revision })
+        }
         _ => None,
     };
     if let Some(refusal) = refusal {
@@ -98,7 +111,11 @@ fn a_stale_epoch_changes_nothing() {
     let mut apply = |command| {
         sequence += 1;
         state
-            .apply(&[SequencedCommand { id: CommandId { boot: 1, sequence }, low_water: 0, command }])
+            .apply(&[SequencedCommand {
+                id: CommandId { boot: 1, sequence },
+                low_water: 0,
+                command,
+            }])
             .outcomes
             .remove(0)
     };
@@ -110,9 +127,15 @@ fn a_stale_epoch_changes_nothing() {
             action: Action::Put(json("a")),
         })
     };
-    assert_eq!(apply(Command::OpenEpoch { holder: 1 }), Outcome::EpochOpened { epoch: 1, revision: 1 });
+    assert_eq!(
+        apply(Command::OpenEpoch { holder: 1 }),
+        Outcome::EpochOpened { epoch: 1, revision: 1 }
+    );
     assert_eq!(apply(put(1)), Outcome::Done { revision: 2 });
-    assert_eq!(apply(Command::OpenEpoch { holder: 2 }), Outcome::EpochOpened { epoch: 2, revision: 2 });
+    assert_eq!(
+        apply(Command::OpenEpoch { holder: 2 }),
+        Outcome::EpochOpened { epoch: 2, revision: 2 }
+    );
     assert_eq!(apply(put(1)), Outcome::Refused(Refusal::StaleEpoch { current: 2 }));
     assert_eq!(apply(put(2)), Outcome::Done { revision: 3 });
 }
@@ -125,7 +148,11 @@ fn compaction_at_a_compacted_or_future_revision_is_refused() {
         sequence += 1;
         let command = Command::Compact { revision };
         state
-            .apply(&[SequencedCommand { id: CommandId { boot: 1, sequence }, low_water: 0, command }])
+            .apply(&[SequencedCommand {
+                id: CommandId { boot: 1, sequence },
+                low_water: 0,
+                command,
+            }])
             .outcomes
             .remove(0)
     };

@@ -4,15 +4,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use raft_state::object_history::{HistoryDelta, HistoryReader, Operation, PastVersion, Replaced, Scope, namespace_of};
+use raft_state::object_history::{
+    HistoryDelta, HistoryReader, Operation, PastVersion, Replaced, Scope, namespace_of,
+};
 use raft_state::{
-    Action, Attribution, Command, CommandId, Expect, HistoryCommand, ObjectCommand, Payload, Revision,
-    SequencedCommand, Snapshot, State,
+    Action, Attribution, Command, CommandId, Expect, HistoryCommand, ObjectCommand, Payload,
+    Revision, SequencedCommand, Snapshot, State,
 };
 use tests_solo::{HistoryImage, TestKeyring};
 
 const NODE: &str = "/registry/core/nodes/n";
-const KEYS: [&str; 4] = ["/registry/core/pods/a/1", "/registry/core/pods/a/2", "/registry/core/pods/b/1", NODE];
+const KEYS: [&str; 4] =
+    ["/registry/core/pods/a/1", "/registry/core/pods/a/2", "/registry/core/pods/b/1", NODE];
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -40,7 +43,14 @@ struct World {
 impl World {
     fn new() -> Self {
         let (state, rows) = (State::new(Arc::new(TestKeyring)), HistoryImage::default());
-        let mut world = Self { state, rows, commands: 0, seen: Vec::new(), changes: Vec::new(), purged: Vec::new() };
+        let mut world = Self {
+            state,
+            rows,
+            commands: 0,
+            seen: Vec::new(),
+            changes: Vec::new(),
+            purged: Vec::new(),
+        };
         world.run(Command::History(HistoryCommand::Keep { time_ms: 1, excluded: Vec::new() }));
         world
     }
@@ -57,18 +67,23 @@ impl World {
 
     fn step(&mut self, step: Step, key: &'static str) {
         let put = |filler: String| {
-            let json = format!(r#"{{"metadata":{{"n":{0}}},"a":"{filler}","b":{0}}}"#, self.commands);
+            let json =
+                format!(r#"{{"metadata":{{"n":{0}}},"a":"{filler}","b":{0}}}"#, self.commands);
             Action::Put(Payload::Object { json: json.into(), splice_at: 13 })
         };
         let is_live = self.state.snapshot().get(key.as_bytes()).is_some();
         let action = match step {
-            Step::Edit | Step::Heartbeat => put((0..100).map(|number| number.to_string()).collect()),
+            Step::Edit | Step::Heartbeat => {
+                put((0..100).map(|number| number.to_string()).collect())
+            }
             Step::Replace => put("x".repeat(200_000)),
             Step::Delete => Action::Delete,
             Step::Restart => return self.state.load_history(&mut self.rows).unwrap(),
             Step::Purge => {
-                let all = self.purged.iter().rfind(|(_, of)| *of == key).into_iter().chain(&self.changes);
-                let revisions: Vec<_> = all.filter(|(_, of)| *of == key).map(|(at, _)| *at).take(20).collect();
+                let all =
+                    self.purged.iter().rfind(|(_, of)| *of == key).into_iter().chain(&self.changes);
+                let revisions: Vec<_> =
+                    all.filter(|(_, of)| *of == key).map(|(at, _)| *at).take(20).collect();
                 self.changes.retain(|(at, _)| !revisions.contains(at));
                 self.purged.extend(revisions.last().map(|at| (*at, key)));
                 self.run(Command::History(HistoryCommand::Purge { key: key.into(), revisions }));
@@ -76,7 +91,12 @@ impl World {
             }
         };
         let is_heartbeat = matches!(step, Step::Heartbeat) && is_live;
-        let write = Command::Object(ObjectCommand { key: key.into(), epoch: None, expect: Expect::Any, action });
+        let write = Command::Object(ObjectCommand {
+            key: key.into(),
+            epoch: None,
+            expect: Expect::Any,
+            action,
+        });
         let by = Attribution { time_ms: 1, authors: Vec::new(), is_heartbeat };
         if self.run(Command::Attributed(by, Box::new(write))) && !(is_heartbeat && key == NODE) {
             self.changes.push((self.state.snapshot().revision(), key));
@@ -94,7 +114,10 @@ impl World {
         }
         let (coverage, progress) = (Some(reader.coverage().clone()), Some(reader.progress()));
         let mut rows = HistoryImage::default();
-        rows.write(&HistoryDelta { coverage, progress, ..HistoryDelta::restored(&changes) }, |_| unreachable!());
+        rows.write(
+            &HistoryDelta { coverage, progress, ..HistoryDelta::restored(&changes) },
+            |_| unreachable!(),
+        );
         rows
     }
 
@@ -102,7 +125,9 @@ impl World {
     fn check(&self, mut rows: HistoryImage, live: &Snapshot) {
         let mut reader = HistoryReader::new(&mut rows, live).unwrap();
         let keys = KEYS.map(|key| Scope::Key(key.as_bytes()));
-        for scope in [Scope::Cluster, Scope::Namespace(b"a"), Scope::Namespace(b"b")].into_iter().chain(keys) {
+        for scope in
+            [Scope::Cluster, Scope::Namespace(b"a"), Scope::Namespace(b"b")].into_iter().chain(keys)
+        {
             let (mut listed, mut after) = (Vec::new(), 0);
             while let Some(change) = reader.next_change(scope, after).unwrap() {
                 after = change.revision;
@@ -112,7 +137,9 @@ impl World {
                 *at <= live.revision()
                     && match scope {
                         Scope::Cluster => true,
-                        Scope::Namespace(namespace) => namespace_of(key.as_bytes()) == Some(namespace),
+                        Scope::Namespace(namespace) => {
+                            namespace_of(key.as_bytes()) == Some(namespace)
+                        }
                         Scope::Key(wanted) => key.as_bytes() == wanted,
                     }
             });
@@ -122,12 +149,15 @@ impl World {
             for then in self.seen.iter().filter(|then| then.revision() <= live.revision()) {
                 // A node's heartbeats show before their time.
                 let is_exact = key != NODE || self.changes.contains(&(then.revision() + 1, key));
-                let is_purged = self.purged.iter().any(|(at, of)| *of == key && then.revision() < *at);
+                let is_purged =
+                    self.purged.iter().any(|(at, of)| *of == key && then.revision() < *at);
                 let expected = then.get(key.as_bytes()).filter(|_| !is_purged);
-                let found = match reader.version_at(key.as_bytes(), then.revision(), &TestKeyring).unwrap() {
-                    PastVersion::Present(entry) => Some(entry.digest),
-                    PastVersion::Absent | PastVersion::NotDecryptable => None,
-                };
+                let found =
+                    match reader.version_at(key.as_bytes(), then.revision(), &TestKeyring).unwrap()
+                    {
+                        PastVersion::Present(entry) => Some(entry.digest),
+                        PastVersion::Absent | PastVersion::NotDecryptable => None,
+                    };
                 let expected = expected.map(|entry| entry.digest);
                 assert!(found == expected || !is_exact, "{key} at revision {}", then.revision());
             }
@@ -165,9 +195,11 @@ fn one_version_in_sixteen_is_kept_whole() {
     (0..40).for_each(|_| world.step(Step::Edit, KEYS[0]));
     let live = world.state.snapshot();
     let mut reader = HistoryReader::new(&mut world.rows, &live).unwrap();
-    let whole = world.changes.iter().filter_map(|(revision, _)| match reader.stored_change(*revision).unwrap().1 {
-        Replaced::Whole(version) => Some(version.version),
-        Replaced::Nothing | Replaced::Delta(_) => None,
+    let whole = world.changes.iter().filter_map(|(revision, _)| {
+        match reader.stored_change(*revision).unwrap().1 {
+            Replaced::Whole(version) => Some(version.version),
+            Replaced::Nothing | Replaced::Delta(_) => None,
+        }
     });
     assert_eq!(whole.collect::<Vec<_>>(), [16, 32]);
     assert_eq!(reader.next_key(b"/registry/", None).unwrap(), Some(Bytes::from(KEYS[0])));
@@ -182,14 +214,22 @@ fn a_time_is_found_on_both_sides_of_a_wrong_clock() {
         for (number, minute) in minutes.iter().enumerate() {
             let json = format!(r#"{{"metadata":{{"n":{number}}}}}"#).into();
             let action = Action::Put(Payload::Object { json, splice_at: 13 });
-            let write =
-                Command::Object(ObjectCommand { key: KEYS[0].into(), epoch: None, expect: Expect::Any, action });
-            let by = Attribution { time_ms: minute * 60_000, authors: Vec::new(), is_heartbeat: false };
+            let write = Command::Object(ObjectCommand {
+                key: KEYS[0].into(),
+                epoch: None,
+                expect: Expect::Any,
+                action,
+            });
+            let by =
+                Attribution { time_ms: minute * 60_000, authors: Vec::new(), is_heartbeat: false };
             world.run(Command::Attributed(by, Box::new(write)));
         }
         let live = world.state.snapshot();
         for mut rows in [world.restored(), world.rows] {
-            let found = HistoryReader::new(&mut rows, &live).unwrap().revisions_at(minute * 60_000).unwrap();
+            let found = HistoryReader::new(&mut rows, &live)
+                .unwrap()
+                .revisions_at(minute * 60_000)
+                .unwrap();
             assert_eq!(
                 found.iter().map(|revision| revision - start).collect::<Vec<_>>(),
                 expected,

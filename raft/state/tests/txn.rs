@@ -3,8 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raft_state::txn::{Compare, Delete, Op, OpResponse, OpResponses, Operand, Put, RangeRead, RangeResult, Relation};
-use raft_state::{ApplyResult, Command, CommandId, KeyRange, Outcome, Refusal, SequencedCommand, State, Txn};
+use raft_state::txn::{
+    Compare, Delete, Op, OpResponse, OpResponses, Operand, Put, RangeRead, RangeResult, Relation,
+};
+use raft_state::{
+    ApplyResult, Command, CommandId, KeyRange, Outcome, Refusal, SequencedCommand, State, Txn,
+};
 use tests_solo::TestKeyring;
 
 struct World {
@@ -39,7 +43,11 @@ impl World {
 
     fn live(&self) -> Vec<(String, String, i64)> {
         let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
-        self.state.snapshot().range(b"", None).map(|e| (text(&e.key_bytes()), text(&e.bytes()), e.lease)).collect()
+        self.state
+            .snapshot()
+            .range(b"", None)
+            .map(|e| (text(&e.key_bytes()), text(&e.bytes()), e.lease))
+            .collect()
     }
 }
 
@@ -71,24 +79,31 @@ fn found(answer: &OpResponse) -> Vec<String> {
     let OpResponse::Range(RangeResult { entries, .. }) = answer else { panic!("{answer:?}") };
     entries
         .iter()
-        .map(|e| format!("{}={}", String::from_utf8_lossy(&e.key), String::from_utf8_lossy(&e.value())))
+        .map(|e| {
+            format!("{}={}", String::from_utf8_lossy(&e.key), String::from_utf8_lossy(&e.value()))
+        })
         .collect()
 }
 
 #[test]
 fn a_transaction_takes_one_revision_and_reads_its_own_writes() {
     let mut world = World::new();
-    let (revision, succeeded, responses) =
-        world.txn(all(vec![put("a", "1"), put("b", "2"), Op::Range(range("a", "z")), put("c", "3")])).unwrap();
+    let (revision, succeeded, responses) = world
+        .txn(all(vec![put("a", "1"), put("b", "2"), Op::Range(range("a", "z")), put("c", "3")]))
+        .unwrap();
     assert_eq!((revision, succeeded), (2, true));
     assert_eq!(found(&responses[2]), ["a=1", "b=2"]);
     let applied = world.apply(Command::EtcdTxn(all(vec![delete("a", "c"), put("d", "4")])));
-    let keys: Vec<_> = applied.delta.records.iter().map(|(at, record)| (*at, record.key.clone())).collect();
+    let keys: Vec<_> =
+        applied.delta.records.iter().map(|(at, record)| (*at, record.key.clone())).collect();
     assert_eq!(
         applied.events.iter().map(|e| (e.revision, e.deleted)).collect::<Vec<_>>(),
         [(3, true), (3, true), (3, false)]
     );
-    assert_eq!(keys.iter().map(|(at, _)| (at.revision, at.sub)).collect::<Vec<_>>(), [(3, 0), (3, 1), (3, 2)]);
+    assert_eq!(
+        keys.iter().map(|(at, _)| (at.revision, at.sub)).collect::<Vec<_>>(),
+        [(3, 0), (3, 1), (3, 2)]
+    );
     assert_eq!(world.live().iter().map(|(k, ..)| k.as_str()).collect::<Vec<_>>(), ["c", "d"]);
 }
 
@@ -111,13 +126,17 @@ fn a_refused_transaction_changes_nothing_at_all() {
         assert_eq!(world.state.snapshot().revision(), 2);
         assert_eq!(world.state.snapshot().attached(7).collect::<Vec<_>>(), [&key("kept")]);
     };
-    let unknown = Op::Put(Put { key: key("new"), value: None, lease: Some(0), want_previous: false });
+    let unknown =
+        Op::Put(Put { key: key("new"), value: None, lease: Some(0), want_previous: false });
     check(vec![put("x", "2"), unknown], Refusal::NotFound);
     check(vec![delete("a", "z"), put("new", "1"), hang("y", 8)], Refusal::LeaseNotFound);
     check(vec![put("x", "2"), put("x", "3")], Refusal::DuplicateKey);
     check(vec![put("y", "2"), delete("y", "")], Refusal::DuplicateKey);
     let future = RangeRead { revision: Some(9), ..range("x", "") };
-    check(vec![put("x", "2"), Op::Range(future)], Refusal::FutureRevision { requested: 9, current: 2 });
+    check(
+        vec![put("x", "2"), Op::Range(future)],
+        Refusal::FutureRevision { requested: 9, current: 2 },
+    );
 }
 
 #[test]
@@ -151,8 +170,11 @@ fn compares_work_as_in_etcd() {
 #[test]
 fn nested_compares_see_the_state_before_the_transaction() {
     let mut world = World::new();
-    let compares =
-        vec![Compare { keys: KeyRange::one(key("a")), relation: Relation::Equal, operand: Operand::Version(0) }];
+    let compares = vec![Compare {
+        keys: KeyRange::one(key("a")),
+        relation: Relation::Equal,
+        operand: Operand::Version(0),
+    }];
     let inner = Txn { compares, then: vec![put("in", "1")], otherwise: vec![] };
     let (.., responses) = world.txn(all(vec![put("a", "1"), Op::Txn(inner)])).unwrap();
     assert!(matches!(&responses[1], OpResponse::Txn(result) if result.succeeded));
@@ -161,8 +183,14 @@ fn nested_compares_see_the_state_before_the_transaction() {
 #[test]
 fn the_end_of_a_lease_deletes_its_keys_at_one_revision() {
     let mut world = World::new();
-    assert_eq!(world.run(Command::LeaseGrant { id: 7, ttl_s: 10 }), Outcome::LeaseGranted { grant: 1, revision: 1 });
-    assert_eq!(world.run(Command::LeaseGrant { id: 7, ttl_s: 10 }), Outcome::Refused(Refusal::LeaseExists));
+    assert_eq!(
+        world.run(Command::LeaseGrant { id: 7, ttl_s: 10 }),
+        Outcome::LeaseGranted { grant: 1, revision: 1 }
+    );
+    assert_eq!(
+        world.run(Command::LeaseGrant { id: 7, ttl_s: 10 }),
+        Outcome::Refused(Refusal::LeaseExists)
+    );
     world.txn(all(vec![hang("a", 7), hang("b", 7), put("free", "1")])).unwrap();
     world.txn(all(vec![put("b", "freed")])).unwrap();
     let ended = world.apply(Command::LeaseRevoke { id: 7 });
@@ -176,8 +204,14 @@ fn an_expiry_of_another_grant_or_lease_epoch_is_void() {
     let mut world = World::new();
     let expire = |grant, epoch| Command::LeaseExpire { id: 7, grant, epoch };
     world.run(Command::LeaseGrant { id: 7, ttl_s: 10 });
-    assert_eq!(world.run(Command::OpenLeaseEpoch { holder: 1 }), Outcome::LeaseEpochOpened { epoch: 1 });
-    assert_eq!(world.run(Command::OpenLeaseEpoch { holder: 2 }), Outcome::LeaseEpochOpened { epoch: 2 });
+    assert_eq!(
+        world.run(Command::OpenLeaseEpoch { holder: 1 }),
+        Outcome::LeaseEpochOpened { epoch: 1 }
+    );
+    assert_eq!(
+        world.run(Command::OpenLeaseEpoch { holder: 2 }),
+        Outcome::LeaseEpochOpened { epoch: 2 }
+    );
     assert_eq!(world.run(expire(1, 1)), Outcome::Refused(Refusal::StaleExpiry { epoch: 2 }));
     world.run(Command::LeaseRevoke { id: 7 });
     world.run(Command::LeaseGrant { id: 7, ttl_s: 10 });
@@ -189,7 +223,8 @@ fn an_expiry_of_another_grant_or_lease_epoch_is_void() {
 fn a_retried_transaction_is_not_run_again() {
     let mut world = World::new();
     let id = CommandId { boot: 9, sequence: 1 };
-    let stamped = SequencedCommand { id, low_water: 0, command: Command::EtcdTxn(all(vec![put("a", "1")])) };
+    let stamped =
+        SequencedCommand { id, low_water: 0, command: Command::EtcdTxn(all(vec![put("a", "1")])) };
     let first = world.state.apply(std::slice::from_ref(&stamped));
     let again = world.state.apply(std::slice::from_ref(&stamped));
     assert_eq!(first.outcomes, again.outcomes);
@@ -200,12 +235,18 @@ fn a_retried_transaction_is_not_run_again() {
 #[test]
 fn ranges_are_sorted_limited_counted_and_bounded() {
     let mut world = World::new();
-    for (name, value) in [("/registry/x/y/a", "3"), ("b", "1"), ("/registry/x/z/c", "2"), ("/registry/w", "4")] {
+    for (name, value) in
+        [("/registry/x/y/a", "3"), ("b", "1"), ("/registry/x/z/c", "2"), ("/registry/w", "4")]
+    {
         world.txn(all(vec![put(name, value)])).unwrap();
     }
     let check = |read: RangeRead, expected: &[&str], count: u64, more: bool| {
         let found = read.read(&world.state.snapshot());
-        let values: Vec<_> = found.entries.iter().map(|e| String::from_utf8_lossy(&e.value()).into_owned()).collect();
+        let values: Vec<_> = found
+            .entries
+            .iter()
+            .map(|e| String::from_utf8_lossy(&e.value()).into_owned())
+            .collect();
         assert_eq!(
             (values, found.count, found.more),
             (expected.iter().map(|v| v.to_string()).collect(), count, more),

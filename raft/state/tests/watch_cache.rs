@@ -12,7 +12,10 @@ fn soon() -> Instant {
 }
 
 async fn put(store: &Solo, key: &str) -> u64 {
-    let payload = Payload::Object { json: Bytes::from_static(br#"{"metadata":{"name":"a"}}"#), splice_at: 13 };
+    let payload = Payload::Object {
+        json: Bytes::from_static(br#"{"metadata":{"name":"a"}}"#),
+        splice_at: 13,
+    };
     let command = ObjectCommand {
         key: Bytes::copy_from_slice(key.as_bytes()),
         epoch: None,
@@ -89,8 +92,10 @@ async fn an_exact_read_is_the_state_at_its_revision() {
     let second = put(&store, "/registry/core/pods/default/b").await;
     put(&store, "/registry/core/pods/default/a").await;
     let then = store.read(ReadLevel::Exact(second), soon()).await.unwrap();
-    let found: Vec<(Bytes, u64)> =
-        then.range(b"/registry/core/pods/", None).map(|e| (e.key_bytes(), e.mod_revision)).collect();
+    let found: Vec<(Bytes, u64)> = then
+        .range(b"/registry/core/pods/", None)
+        .map(|e| (e.key_bytes(), e.mod_revision))
+        .collect();
     assert_eq!(
         found,
         vec![
@@ -117,7 +122,8 @@ async fn reads_and_watches_below_the_floor_are_refused() {
     let refused = store.watch_from(b"/registry/core/pods/", 3).err();
     assert_eq!(refused, Some(WatchError::Compacted { requested: 2, floor: 4 }));
     let mut cursor = store.watch_from(b"/registry/core/pods/", 4).unwrap();
-    let revisions: Vec<u64> = cursor.next(10).await.unwrap().events.iter().map(|event| event.revision).collect();
+    let revisions: Vec<u64> =
+        cursor.next(10).await.unwrap().events.iter().map(|event| event.revision).collect();
     assert_eq!(revisions, [4, 5, 6]);
 }
 
@@ -131,5 +137,8 @@ async fn a_watch_from_disk_reports_progress_and_shares_live_entries() {
     }
     let batch = store.watch(b"/registry/", 1).unwrap().next(100).await.unwrap();
     assert!(batch.progress < 3000, "{}", batch.progress);
-    assert!(std::sync::Arc::ptr_eq(&batch.events[0].entry, store.snapshot().get(KEY.as_bytes()).unwrap()));
+    assert!(std::sync::Arc::ptr_eq(
+        &batch.events[0].entry,
+        store.snapshot().get(KEY.as_bytes()).unwrap()
+    ));
 }

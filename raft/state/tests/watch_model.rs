@@ -13,11 +13,18 @@ use tests_solo::Solo;
 use tokio::sync::Mutex;
 
 /// Prefixes and keys: nested, adjacent, and with and without a resource's ring.
-const NAMES: [&str; 9] = ["", "a", "aa", "aab", "ab", "b", "/registry/g/r/", "/registry/g/r/a/", "/registry/g/r/b/"];
+const NAMES: [&str; 9] =
+    ["", "a", "aa", "aab", "ab", "b", "/registry/g/r/", "/registry/g/r/a/", "/registry/g/r/b/"];
 
 fn puts(keys: &[Bytes]) -> Command {
-    let put =
-        |key: &Bytes| Op::Put(Put { key: key.clone(), value: Some("v".into()), lease: Some(0), want_previous: false });
+    let put = |key: &Bytes| {
+        Op::Put(Put {
+            key: key.clone(),
+            value: Some("v".into()),
+            lease: Some(0),
+            want_previous: false,
+        })
+    };
     Command::EtcdTxn(Txn { then: keys.iter().map(put).collect(), ..Txn::default() })
 }
 
@@ -62,12 +69,17 @@ impl Watcher {
         }
         self.woken.0.store(false, Ordering::Relaxed);
         let cursor = self.cursor.clone();
-        let call = self.call.get_or_insert_with(|| Box::pin(async move { cursor.lock().await.next(max).await }));
+        let call = self
+            .call
+            .get_or_insert_with(|| Box::pin(async move { cursor.lock().await.next(max).await }));
         match call.as_mut().poll(&mut Context::from_waker(&self.woken.clone().into())) {
             Poll::Pending => assert!(self.progress >= latest, "it keeps back its progress"),
             Poll::Ready(Ok(batch)) => {
-                let events: Vec<_> =
-                    batch.events.iter().map(|event| (event.revision, event.entry.key_bytes())).collect();
+                let events: Vec<_> = batch
+                    .events
+                    .iter()
+                    .map(|event| (event.revision, event.entry.key_bytes()))
+                    .collect();
                 assert_eq!(events, self.owed.drain(..events.len()).as_slice());
                 assert!((self.progress..=latest).contains(&batch.progress));
                 assert!(self.owed.first().is_none_or(|(revision, _)| *revision > batch.progress));
@@ -76,7 +88,10 @@ impl Watcher {
                 self.call = None;
             }
             Poll::Ready(Err(error)) => {
-                assert!(matches!(error, WatchError::Compacted { floor, .. } if floor > self.safe_through), "{error:?}");
+                assert!(
+                    matches!(error, WatchError::Compacted { floor, .. } if floor > self.safe_through),
+                    "{error:?}"
+                );
                 return false;
             }
         }
@@ -100,7 +115,9 @@ impl World {
     fn open(&mut self) {
         let prefix = NAMES[self.below(NAMES.len())].as_bytes();
         let snapshot = self.store.snapshot();
-        let start = (snapshot.revision() + 2).saturating_sub(self.below(12) as u64).max(snapshot.compacted());
+        let start = (snapshot.revision() + 2)
+            .saturating_sub(self.below(12) as u64)
+            .max(snapshot.compacted());
         let mut cursor = self.store.watch(prefix, start).unwrap();
         let wants_progress = self.below(2) == 0;
         if wants_progress {
@@ -116,7 +133,12 @@ impl World {
             progress: start,
             // A cursor ahead of the store subscribes again only when it is polled.
             safe_through: if start > snapshot.revision() { 0 } else { start },
-            owed: self.events.iter().filter(|(at, key)| *at > start && key.starts_with(prefix)).cloned().collect(),
+            owed: self
+                .events
+                .iter()
+                .filter(|(at, key)| *at > start && key.starts_with(prefix))
+                .cloned()
+                .collect(),
         });
     }
 
@@ -135,8 +157,11 @@ impl World {
         assert_eq!(self.store.snapshot().revision(), revision);
 
         for (watcher, was_asleep) in self.watchers.iter_mut().zip(asleep) {
-            let own: Vec<_> =
-                keys.iter().filter(|key| key.starts_with(watcher.prefix)).map(|key| (revision, key.clone())).collect();
+            let own: Vec<_> = keys
+                .iter()
+                .filter(|key| key.starts_with(watcher.prefix))
+                .map(|key| (revision, key.clone()))
+                .collect();
             if own.is_empty() && !is_snapshot {
                 assert_eq!(watcher.is_asleep(), was_asleep, "another key wakes it");
                 if was_asleep || watcher.safe_through + 1 == revision {
@@ -163,13 +188,21 @@ impl World {
             8..11 => self.write(few, true),
             11..60 => self.write(few, false),
             60..90 => self.store.drop_old(),
-            90..100 => apply(&self.store, Command::Compact { revision: latest.saturating_sub(few as u64 - 1) }),
+            90..100 => apply(
+                &self.store,
+                Command::Compact { revision: latest.saturating_sub(few as u64 - 1) },
+            ),
             100..110 => drop(self.watchers.swap_remove(chosen)),
             // As for a bookmark.
             110..130 => self.watchers[chosen].call = None,
             130..135 => {
                 self.store.watch_cache().report_progress();
-                assert!(!self.watchers.iter().any(|watcher| watcher.wants_progress && watcher.is_asleep()));
+                assert!(
+                    !self
+                        .watchers
+                        .iter()
+                        .any(|watcher| watcher.wants_progress && watcher.is_asleep())
+                );
             }
             _ if self.watchers[chosen].step(few, latest) => {}
             _ => drop(self.watchers.swap_remove(chosen)),
@@ -181,7 +214,12 @@ impl World {
 fn cursors_get_their_events_and_sleep_through_others() {
     for seed in 0..60 {
         let run = move || {
-            let mut world = World { random: seed, store: Solo::new(), events: Vec::new(), watchers: Vec::new() };
+            let mut world = World {
+                random: seed,
+                store: Solo::new(),
+                events: Vec::new(),
+                watchers: Vec::new(),
+            };
             (0..1000).for_each(|_| world.step());
             world.store.watch_cache().stop("the end".to_owned());
             assert!(!world.watchers.iter().any(Watcher::is_asleep));
@@ -209,7 +247,11 @@ async fn no_event_is_lost_while_another_thread_writes() {
     };
     let readers: Vec<_> = names.into_iter().zip(2..).map(follow).collect();
     std::thread::spawn(move || {
-        names.into_iter().cycle().take(WRITES as usize).for_each(|name| apply(&store, puts(&[name.into()])))
+        names
+            .into_iter()
+            .cycle()
+            .take(WRITES as usize)
+            .for_each(|name| apply(&store, puts(&[name.into()])))
     });
     for reader in readers {
         tokio::time::timeout(Duration::from_secs(120), reader).await.expect("a wake-up").unwrap();

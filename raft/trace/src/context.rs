@@ -26,7 +26,8 @@ impl SpanContext {
     /// Parses the header `traceparent`: the context, and whether the sender records the trace.
     pub fn parse(header: &str) -> Option<(Self, bool)> {
         let mut parts = header.trim().split('-');
-        let (version, trace, span, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
+        let (version, trace, span, flags) =
+            (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
         // Later versions may have more fields.
         if version.len() != 2 || version == "ff" || version == "00" && parts.next().is_some() {
             return None;
@@ -76,7 +77,11 @@ mod tests {
     fn a_clients_header_is_read_as_the_standard_says() {
         let (trace, span) = ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
         let check = |header: &str, expected: Option<bool>| {
-            assert_eq!(SpanContext::parse(header).map(|(_, recorded)| recorded), expected, "{header}");
+            assert_eq!(
+                SpanContext::parse(header).map(|(_, recorded)| recorded),
+                expected,
+                "{header}"
+            );
         };
         check(&format!("00-{trace}-{span}-01"), Some(true));
         check(&format!("00-{trace}-{span}-00"), Some(false));

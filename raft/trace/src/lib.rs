@@ -123,7 +123,16 @@ impl Span {
         let now = SystemTime::now();
         let (attributes, failure) = (Vec::new(), None);
         let parent = parent.map(|parent| parent.span_id);
-        Self(Some(SpanData { context, parent, name, kind, began: now, ended: now, attributes, failure }))
+        Self(Some(SpanData {
+            context,
+            parent,
+            name,
+            kind,
+            began: now,
+            ended: now,
+            attributes,
+            failure,
+        }))
     }
 
     /// The context for children of this span.
@@ -169,11 +178,14 @@ mod tests {
         assert!(collect().is_none());
         let mut request = Span::of_server(None, "GET /".to_owned());
         request.set_attribute("http.response.status_code", 200_u64);
-        let part = within(request.context(), async { current().map(|context| Span::child_of(context, "part")) });
+        let part = within(request.context(), async {
+            current().map(|context| Span::child_of(context, "part"))
+        });
         part.await.expect("a request that is traced").set_error("it failed");
         let context = request.context();
         drop(request);
-        let (part, request) = (collected.recv().await.expect("the part"), collected.recv().await.expect("the whole"));
+        let (part, request) =
+            (collected.recv().await.expect("the part"), collected.recv().await.expect("the whole"));
         assert_eq!((part.context.trace_id, part.parent), (context.trace_id, Some(context.span_id)));
         assert_eq!(part.failure.as_deref(), Some("it failed"));
         assert_eq!(

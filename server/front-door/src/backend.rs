@@ -117,7 +117,8 @@ impl Backend {
             if ready && !self.ready.load(Ordering::Relaxed) {
                 self.resolve(PROBE_LIMIT).await;
             }
-            self.is_silent.store(!ready && begun.elapsed() >= crate::CONNECT_LIMIT, Ordering::Relaxed);
+            self.is_silent
+                .store(!ready && begun.elapsed() >= crate::CONNECT_LIMIT, Ordering::Relaxed);
             if self.ready.swap(ready, Ordering::Relaxed) != ready {
                 tracing::info!(master = %self.address, ready, "readiness changed");
             }
@@ -136,7 +137,8 @@ impl Backend {
     pub(crate) async fn refresh(&self) {
         self.wanted.notify_one();
         let mut probed_at = self.probed_at.subscribe();
-        let is_recent = |at: &Instant| !self.ready.load(Ordering::Relaxed) || at.elapsed() <= PROBE_INTERVAL;
+        let is_recent =
+            |at: &Instant| !self.ready.load(Ordering::Relaxed) || at.elapsed() <= PROBE_INTERVAL;
         let _ = timeout(REFRESH_LIMIT, probed_at.wait_for(is_recent)).await;
     }
 }
@@ -223,7 +225,9 @@ mod tests {
         let (unready, _) = probed(false);
         let (other, other_master) = probed(false);
         let backends = [unready, other];
-        for (is_other_ready, seconds, is_closed) in [(false, 20, false), (true, 5, false), (true, 3, true)] {
+        for (is_other_ready, seconds, is_closed) in
+            [(false, 20, false), (true, 5, false), (true, 3, true)]
+        {
             *other_master.answer.lock() = Some(is_other_ready);
             let closed = backends.each_ref().map(|backend| backend.close.notified());
             for _ in 0..seconds {
@@ -237,7 +241,8 @@ mod tests {
     #[tokio::test]
     async fn only_connections_to_a_former_address_are_closed() {
         let backend = backend(1);
-        let mut moves = [1, 2].map(|host| Box::pin(backend.moved_from(([127, 0, 0, host], 1).into())));
+        let mut moves =
+            [1, 2].map(|host| Box::pin(backend.moved_from(([127, 0, 0, host], 1).into())));
         assert_eq!(moves.each_mut().map(|moved| moved.now_or_never().is_some()), [false, false]);
         backend.resolve(PROBE_LIMIT).await;
         assert_eq!(moves.map(|moved| moved.now_or_never().is_some()), [false, true]);
@@ -245,19 +250,22 @@ mod tests {
 
     #[test]
     fn ready_masters_with_few_connections_come_first() {
-        let backends = [(1, false, 0), (2, true, 5), (3, true, 2)].map(|(port, ready, connections)| {
-            let backend = backend(port);
-            backend.ready.store(ready, Ordering::Relaxed);
-            backend.connections.store(connections, Ordering::Relaxed);
-            backend
-        });
+        let backends =
+            [(1, false, 0), (2, true, 5), (3, true, 2)].map(|(port, ready, connections)| {
+                let backend = backend(port);
+                backend.ready.store(ready, Ordering::Relaxed);
+                backend.connections.store(connections, Ordering::Relaxed);
+                backend
+            });
         let ports: Vec<u16> = order(&backends).iter().map(|backend| backend.address.port).collect();
         assert_eq!(ports, [3, 2, 1]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_a_ready_master_that_nobody_wants_is_probed_rarely() {
-        for (is_ready, has_clients, expected) in [(true, false, 2), (true, true, 16), (false, false, 16)] {
+        for (is_ready, has_clients, expected) in
+            [(true, false, 2), (true, true, 16), (false, false, 16)]
+        {
             let (backend, master) = probed(is_ready);
             for _ in 0..39 {
                 sleep(Duration::from_millis(100)).await;
@@ -265,13 +273,19 @@ mod tests {
                     backend.refresh().await;
                 }
             }
-            assert_eq!(master.probes.load(Ordering::Relaxed), expected, "ready {is_ready}, clients {has_clients}");
+            assert_eq!(
+                master.probes.load(Ordering::Relaxed),
+                expected,
+                "ready {is_ready}, clients {has_clients}"
+            );
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_first_client_after_a_rest_waits_for_a_probe() {
-        for (answer, is_ready, waited_ms) in [(Some(true), true, 1), (Some(false), false, 1), (None, true, 100)] {
+        for (answer, is_ready, waited_ms) in
+            [(Some(true), true, 1), (Some(false), false, 1), (None, true, 100)]
+        {
             let (backend, master) = probed(true);
             sleep(Duration::from_secs(1)).await;
             *master.answer.lock() = answer;

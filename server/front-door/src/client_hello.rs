@@ -41,7 +41,12 @@ impl ClientHello {
     }
 
     /// Sends a master all that the client has sent and sends, until the master answers or `limit` has passed.
-    pub(super) async fn offer(&mut self, client: &mut TcpStream, master: &mut TcpStream, limit: Duration) -> Reply {
+    pub(super) async fn offer(
+        &mut self,
+        client: &mut TcpStream,
+        master: &mut TcpStream,
+        limit: Duration,
+    ) -> Reply {
         tokio::time::timeout(limit, self.send(client, master)).await.unwrap_or(Reply::None)
     }
 

@@ -31,7 +31,9 @@ use trireme_net::tcp;
 
 pub use api_http::Address;
 
-use self::backend::{Backend, CountedConnection, PROBE_INTERVAL, PROBE_LIMIT, close_unready, order};
+use self::backend::{
+    Backend, CountedConnection, PROBE_INTERVAL, PROBE_LIMIT, close_unready, order,
+};
 use self::client_hello::{ClientHello, Reply};
 
 /// Between two requests for the list of masters.
@@ -40,7 +42,8 @@ const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
 const CONNECT_LIMIT: Duration = Duration::from_millis(500);
 /// How long each master has to answer a client's first bytes, beyond its round trip, in each round over all masters: all may be
 /// short of processors. Then the connection is closed, and the client has to try again.
-const REPLY_LIMITS: [Duration; 3] = [Duration::from_millis(400), Duration::from_secs(1), Duration::from_secs(3)];
+const REPLY_LIMITS: [Duration; 3] =
+    [Duration::from_millis(400), Duration::from_secs(1), Duration::from_secs(3)];
 
 /// A front door, with the masters behind it.
 #[derive(Debug)]
@@ -56,7 +59,12 @@ pub struct FrontDoor {
 impl FrontDoor {
     /// Begins to probe the masters that are given.
     pub fn new(given: Vec<Address>, tls: Arc<ClientConfig>) -> Arc<Self> {
-        let door = Arc::new(Self { backends: RwLock::default(), given, tls, turned_away: AtomicU64::new(0) });
+        let door = Arc::new(Self {
+            backends: RwLock::default(),
+            given,
+            tls,
+            turned_away: AtomicU64::new(0),
+        });
         door.set_masters(&[]);
         door
     }
@@ -91,14 +99,16 @@ impl FrontDoor {
     async fn discover(self: Arc<Self>) {
         let mut tick = tokio::time::interval(DISCOVERY_INTERVAL);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let is_ready =
-            |backend: &Backend| backend.ready.load(Ordering::Relaxed) && !backend.gone.load(Ordering::Relaxed);
+        let is_ready = |backend: &Backend| {
+            backend.ready.load(Ordering::Relaxed) && !backend.gone.load(Ordering::Relaxed)
+        };
         let mut asked: Option<(Arc<Backend>, Probe)> = None;
         loop {
             tick.tick().await;
             close_unready(&self.backends.read());
             asked = asked.filter(|(backend, _)| is_ready(backend)).or_else(|| {
-                let backend = order(&self.backends.read()).into_iter().find(|backend| is_ready(backend))?;
+                let backend =
+                    order(&self.backends.read()).into_iter().find(|backend| is_ready(backend))?;
                 Some((backend.clone(), self.probe(&backend)))
             });
             let Some((_, probe)) = &mut asked else { continue };
@@ -119,7 +129,8 @@ pub fn serve(
     mut stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, Result<()>> {
     Box::pin(async move {
-        let listener = TcpListener::bind(listen).await.with_context(|| format!("listening on {listen}"))?;
+        let listener =
+            TcpListener::bind(listen).await.with_context(|| format!("listening on {listen}"))?;
         let discovery = tokio::spawn(door.clone().discover());
         tracing::info!(%listen, "front door open");
         trireme_process::systemd::ready("open");
@@ -191,7 +202,9 @@ impl Collector for FrontDoor {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
         type Count = fn(&Backend) -> u64;
         let gauges: [(&str, &str, Count); 2] = [
-            ("trireme_front_master_ready", "Whether a master is ready", |b| u64::from(b.ready.load(Ordering::Relaxed))),
+            ("trireme_front_master_ready", "Whether a master is ready", |b| {
+                u64::from(b.ready.load(Ordering::Relaxed))
+            }),
             ("trireme_front_connections", "Connections that are open", |b| {
                 b.connections.load(Ordering::Relaxed) as u64
             }),
@@ -207,9 +220,11 @@ impl Collector for FrontDoor {
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         for backend in self.backends.read().iter() {
             let labels = [("master", backend.address.to_string())];
-            ConstCounter::new(backend.carried.load(Ordering::Relaxed)).encode(family.encode_family(&labels)?)?;
+            ConstCounter::new(backend.carried.load(Ordering::Relaxed))
+                .encode(family.encode_family(&labels)?)?;
         }
-        let (name, help) = ("trireme_front_turned_away_connections", "Connections that no master took");
+        let (name, help) =
+            ("trireme_front_turned_away_connections", "Connections that no master took");
         let turned_away = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         ConstCounter::new(self.turned_away.load(Ordering::Relaxed)).encode(turned_away)
     }
@@ -272,7 +287,8 @@ mod tests {
             vec![paused.clone(), well.clone()],
             trireme_pki::tls::anonymous_client(&authority.cert_pem).unwrap(),
         );
-        let backend = |at: &Address| door.backends.read().iter().find(|b| b.address == *at).unwrap().clone();
+        let backend =
+            |at: &Address| door.backends.read().iter().find(|b| b.address == *at).unwrap().clone();
         // So that it comes first.
         backend(&paused).ready.store(true, Ordering::Relaxed);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -28,7 +28,10 @@ pub(super) async fn run(client: &mut TcpStream, master: &mut TcpStream) {
 ///
 /// # Errors
 /// When the destination is gone.
-async fn copy(from: &mut (impl AsyncRead + Unpin), to: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+async fn copy(
+    from: &mut (impl AsyncRead + Unpin),
+    to: &mut (impl AsyncWrite + Unpin),
+) -> io::Result<()> {
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         match from.read(&mut buffer).await {

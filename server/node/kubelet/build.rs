@@ -9,8 +9,21 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         .compile_fds(protox::compile(["cri.proto", "csi.proto", "plugins.proto"], ["proto"])?)?;
     let status = Command::new(var("RUSTC")?)
-        .args(["pause/main.rs", "--edition=2024", "--target", &var("TARGET")?, "-o", &(var("OUT_DIR")? + "/pause")])
-        .args(["-O", "-Cpanic=abort", "-Cstrip=symbols", "-Crelocation-model=static", "-Clink-args=-nostdlib -static"])
+        .args([
+            "pause/main.rs",
+            "--edition=2024",
+            "--target",
+            &var("TARGET")?,
+            "-o",
+            &(var("OUT_DIR")? + "/pause"),
+        ])
+        .args([
+            "-O",
+            "-Cpanic=abort",
+            "-Cstrip=symbols",
+            "-Crelocation-model=static",
+            "-Clink-args=-nostdlib -static",
+        ])
         .args(var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")))
         .status()?;
     if status.success() { Ok(()) } else { Err(format!("compiling pause/main.rs: {status}").into()) }

@@ -20,7 +20,15 @@ pub fn purge() {
     use std::ptr::null_mut;
 
     // SAFETY: this control reads and writes no value. The number stands for all arenas.
-    unsafe { tikv_jemalloc_sys::mallctl(c"arena.4096.purge".as_ptr(), null_mut(), null_mut(), null_mut(), 0) };
+    unsafe {
+        tikv_jemalloc_sys::mallctl(
+            c"arena.4096.purge".as_ptr(),
+            null_mut(),
+            null_mut(),
+            null_mut(),
+            0,
+        )
+    };
 }
 
 /// Turns transparent huge pages off for this process and its children. With them, each arena takes megabytes however little it
@@ -40,7 +48,8 @@ pub fn configure_glibc() {
 
     /// Just under a block of a memtable, which is an eighth of a write buffer.
     const THRESHOLD_BYTES: i32 = 500_000;
-    for (option, value) in [(M_MMAP_THRESHOLD, THRESHOLD_BYTES), (M_TRIM_THRESHOLD, THRESHOLD_BYTES), (M_ARENA_MAX, 1)]
+    for (option, value) in
+        [(M_MMAP_THRESHOLD, THRESHOLD_BYTES), (M_TRIM_THRESHOLD, THRESHOLD_BYTES), (M_ARENA_MAX, 1)]
     {
         // SAFETY: it takes two numbers, and ignores what it does not know.
         unsafe { mallopt(option, value) };

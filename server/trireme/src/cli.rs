@@ -170,15 +170,24 @@ fn block_on(command: impl Future<Output = Result<()>>) -> Result<()> {
 }
 
 fn write_man_pages(directory: &Path) -> Result<()> {
-    std::fs::create_dir_all(directory).with_context(|| format!("creating {}", directory.display()))?;
-    clap_mangen::generate_to(command(), directory).with_context(|| format!("writing into {}", directory.display()))
+    std::fs::create_dir_all(directory)
+        .with_context(|| format!("creating {}", directory.display()))?;
+    clap_mangen::generate_to(command(), directory)
+        .with_context(|| format!("writing into {}", directory.display()))
 }
 
 fn start_logging(filter: &str, json: bool) {
-    let filter =
-        EnvFilter::try_new(trireme_process::log_filter::expand(filter)).unwrap_or_else(|_| EnvFilter::new("info"));
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false);
-    if json { builder.json().with_span_list(false).init() } else { builder.fmt_fields(LogFields).init() }
+    let filter = EnvFilter::try_new(trireme_process::log_filter::expand(filter))
+        .unwrap_or_else(|_| EnvFilter::new("info"));
+    let builder = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr)
+        .with_ansi(false);
+    if json {
+        builder.json().with_span_list(false).init()
+    } else {
+        builder.fmt_fields(LogFields).init()
+    }
 }
 
 #[cfg(test)]
@@ -199,7 +208,11 @@ mod tests {
     fn the_help_lists_each_command_once() {
         let help = command().render_help().to_string();
         for name in command().get_subcommands().map(clap::Command::get_name) {
-            assert_eq!(help.matches(&format!("\n  {name} ")).count(), 1, "{name} needs a group in help.rs:\n{help}");
+            assert_eq!(
+                help.matches(&format!("\n  {name} ")).count(),
+                1,
+                "{name} needs a group in help.rs:\n{help}"
+            );
         }
     }
 
@@ -211,11 +224,15 @@ mod tests {
         while let Some(next) = pending.pop() {
             pending.extend(next.get_subcommands());
             let help = next.get_after_help().unwrap().to_string().replace("$TOKEN", &token);
-            let examples: Vec<_> = help.lines().filter(|line| line.starts_with("  trireme ")).collect();
+            let examples: Vec<_> =
+                help.lines().filter(|line| line.starts_with("  trireme ")).collect();
             assert!(!examples.is_empty(), "{} needs a line in examples.txt", next.get_name());
             for example in examples {
-                let words = example.split_whitespace().take_while(|word| !matches!(*word, "#" | ">"));
-                root.clone().try_get_matches_from(words).unwrap_or_else(|error| panic!("{example}: {error}"));
+                let words =
+                    example.split_whitespace().take_while(|word| !matches!(*word, "#" | ">"));
+                root.clone()
+                    .try_get_matches_from(words)
+                    .unwrap_or_else(|error| panic!("{example}: {error}"));
             }
         }
     }
@@ -223,9 +240,9 @@ mod tests {
     /// Values are checked one by one, by commands that clap asserts on too.
     #[test]
     fn settings_that_name_other_settings_can_be_checked() {
-        let flags =
-            "--name=m --data-dir=d --tls-dir=t --join=a:1 --cluster-id=c --audit-policy-file=p --audit-log-path=l";
-        let line: Vec<_> = ["trireme", "server"].into_iter().chain(flags.split(' ')).map(Into::into).collect();
+        let flags = "--name=m --data-dir=d --tls-dir=t --join=a:1 --cluster-id=c --audit-policy-file=p --audit-log-path=l";
+        let line: Vec<_> =
+            ["trireme", "server"].into_iter().chain(flags.split(' ')).map(Into::into).collect();
         assert_eq!(crate::settings::merge(&command(), line.clone()).unwrap(), line);
     }
 
@@ -276,16 +293,20 @@ mod tests {
 
     /// The flags of a command and of those below it, each with the words that lead to it.
     fn flags(prefix: &str, command: &clap::Command) -> Vec<(String, Arg)> {
-        let own =
-            command.get_arguments().filter_map(|arg| Some((format!("{prefix}--{}", arg.get_long()?), arg.clone())));
-        let below = command.get_subcommands().flat_map(|sub| flags(&format!("{prefix}{} ", sub.get_name()), sub));
+        let own = command
+            .get_arguments()
+            .filter_map(|arg| Some((format!("{prefix}--{}", arg.get_long()?), arg.clone())));
+        let below = command
+            .get_subcommands()
+            .flat_map(|sub| flags(&format!("{prefix}{} ", sub.get_name()), sub));
         own.chain(below).collect()
     }
 
     /// What a flag makes of a value. It holds either a `Duration` or a number of its unit.
     fn time(flag: &Arg, unit: Option<Duration>, value: &str) -> Option<Duration> {
         let alone = Arg::new("it").value_parser(flag.get_value_parser().clone());
-        let read = clap::Command::new("flag").arg(alone).try_get_matches_from(["flag", value]).ok()?;
+        let read =
+            clap::Command::new("flag").arg(alone).try_get_matches_from(["flag", value]).ok()?;
         let count = None
             .or_else(|| read.try_get_one::<u32>("it").ok()?.copied())
             .or_else(|| (*read.try_get_one::<u64>("it").ok()??).try_into().ok())
@@ -311,12 +332,17 @@ mod tests {
 
     #[test]
     fn the_table_has_every_flag_that_is_named_like_a_time() {
-        let words = ["s", "ms", "seconds", "minutes", "hours", "days", "ttl", "every", "timeout", "period", "interval"];
+        let words = [
+            "s", "ms", "seconds", "minutes", "hours", "days", "ttl", "every", "timeout", "period",
+            "interval",
+        ];
         let is_time = |(name, flag): &(String, Arg)| {
             let takes = |value: &str| flag.get_value_names().is_some_and(|names| names[0] == value);
-            takes("TIME") || name.split('-').any(|word| words.contains(&word)) && !takes("SIGNAL=TIME")
+            takes("TIME")
+                || name.split('-').any(|word| words.contains(&word)) && !takes("SIGNAL=TIME")
         };
-        let found: BTreeSet<String> = flags("", &command()).into_iter().filter(is_time).map(|(name, _)| name).collect();
+        let found: BTreeSet<String> =
+            flags("", &command()).into_iter().filter(is_time).map(|(name, _)| name).collect();
         assert_eq!(found, TIMES.iter().map(|(name, _)| (*name).to_owned()).collect());
     }
 }

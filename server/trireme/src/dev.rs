@@ -49,10 +49,17 @@ pub async fn run(args: Args) -> Result<()> {
     );
     let api_listener = https_server::bind(SocketAddr::new(args.bind, args.port)).await?;
 
-    let authority = CertificateAuthority::open_or_generate(&dir.join("ca.crt"), &dir.join("pki/ca.key"))?;
-    let admin = authority.read_or_issue(&dir.join("admin"), &Subject::client("admin", "system:masters"))?;
-    let files = CredentialFiles { ca: dir.join("ca.crt"), api: dir.join("tls/apiserver"), peer: dir.join("tls/peer") };
-    let api_pair = authority.read_or_issue(&dir.join("tls/apiserver"), &Subject::api_server(&[]))?;
+    let authority =
+        CertificateAuthority::open_or_generate(&dir.join("ca.crt"), &dir.join("pki/ca.key"))?;
+    let admin =
+        authority.read_or_issue(&dir.join("admin"), &Subject::client("admin", "system:masters"))?;
+    let files = CredentialFiles {
+        ca: dir.join("ca.crt"),
+        api: dir.join("tls/apiserver"),
+        peer: dir.join("tls/peer"),
+    };
+    let api_pair =
+        authority.read_or_issue(&dir.join("tls/apiserver"), &Subject::api_server(&[]))?;
     let peer = authority.read_or_issue(&dir.join("tls/peer"), &Subject::master("dev"))?;
     let keyring = Arc::new(Keyring::open_or_generate(&dir.join("tls/secrets.key"))?);
     let ca_pem = authority.cert_pem.clone();

@@ -30,11 +30,14 @@ pub struct Args {
 
 /// Runs a front door as a process.
 pub async fn run(args: Args) -> Result<()> {
-    let ca_pem = std::fs::read_to_string(&args.ca).with_context(|| format!("reading {}", args.ca.display()))?;
+    let ca_pem = std::fs::read_to_string(&args.ca)
+        .with_context(|| format!("reading {}", args.ca.display()))?;
     let stop = trireme_process::shutdown::on_signal()?;
     let backends = if args.backend_names.is_empty() { args.backends } else { args.backend_names };
     let door = FrontDoor::new(backends, trireme_pki::tls::anonymous_client(&ca_pem)?);
     let shown = door.clone();
-    args.metrics.open(&ca_pem, move |registry| registry.register_collector(Box::new(shown)), stop.clone()).await?;
+    args.metrics
+        .open(&ca_pem, move |registry| registry.register_collector(Box::new(shown)), stop.clone())
+        .await?;
     trireme_front_door::serve(args.listen, door, stop).await
 }

@@ -30,11 +30,14 @@ pub fn extend(root: Command) -> Command {
         template.push_str(&format!("\n{header}{title}:{header:#}\n"));
         for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
             let about = command.get_about().cloned().unwrap_or_default();
-            template.push_str(&format!("  {literal}{:<12}{literal:#}{about}\n", command.get_name()));
+            template
+                .push_str(&format!("  {literal}{:<12}{literal:#}{about}\n", command.get_name()));
         }
     }
     template.push_str(&format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}"));
-    root.help_template(template).after_help(WHERE_TO_BEGIN).mut_subcommands(|command| add_examples("trireme", command))
+    root.help_template(template)
+        .after_help(WHERE_TO_BEGIN)
+        .mut_subcommands(|command| add_examples("trireme", command))
 }
 
 fn add_examples(parent: &str, mut command: Command) -> Command {
@@ -62,6 +65,8 @@ fn without_scope(flag: Arg) -> Arg {
 }
 
 fn examples(path: &str) -> Vec<&'static str> {
-    let belongs = |line: &&str| line.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '));
+    let belongs = |line: &&str| {
+        line.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+    };
     EXAMPLES.lines().filter(belongs).collect()
 }

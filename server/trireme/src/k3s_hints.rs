@@ -6,9 +6,13 @@ pub fn hint(key: &str) -> Option<&'static str> {
     Some(match key.trim_end_matches('+') {
         "tls-san" => "use `trireme install --san`",
         "node-name" => "use `trireme install --name`",
-        "node-ip" | "advertise-address" | "bind-address" | "flannel-iface" => "use `trireme install --address`",
+        "node-ip" | "advertise-address" | "bind-address" | "flannel-iface" => {
+            "use `trireme install --address`"
+        }
         "server" => "use `trireme install --join`",
-        "token-file" | "agent-token" => "`trireme cluster add` and `trireme cluster add-node` make tokens",
+        "token-file" | "agent-token" => {
+            "`trireme cluster add` and `trireme cluster add-node` make tokens"
+        }
         "service-cidr" => "use service-cluster-ip-range",
         "private-registry" => "use `trireme install --registries`",
         "disable-agent" => "use `trireme install --no-node`",
@@ -21,7 +25,9 @@ pub fn hint(key: &str) -> Option<&'static str> {
         "kube-apiserver-arg" | "kube-controller-manager-arg" | "kube-scheduler-arg" => {
             "use `trireme install --server-setting KEY=VALUE`"
         }
-        "disable" => "no add-on is deployed; the master's setting controllers turns built-in controllers off",
+        "disable" => {
+            "no add-on is deployed; the master's setting controllers turns built-in controllers off"
+        }
         "cluster-init" | "datastore-endpoint" => {
             "leave it out: the store is built in, and more masters can always join"
         }

@@ -17,7 +17,11 @@ const USUAL_BYTES: usize = 160;
 pub struct LogFields;
 
 impl<'writer> FormatFields<'writer> for LogFields {
-    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
+    fn format_fields<R: RecordFields>(
+        &self,
+        mut writer: Writer<'writer>,
+        fields: R,
+    ) -> fmt::Result {
         let mut plain = PlainText(Some(String::with_capacity(USUAL_BYTES)));
         fields.record(&mut plain);
         match plain.0 {
@@ -56,7 +60,10 @@ mod tests {
 
     use super::*;
 
-    fn texts<F: for<'writer> FormatFields<'writer> + Send + Sync + 'static>(format: F, path: &str) -> [String; 2] {
+    fn texts<F: for<'writer> FormatFields<'writer> + Send + Sync + 'static>(
+        format: F,
+        path: &str,
+    ) -> [String; 2] {
         let text = |span: Span| {
             let text = span.with_subscriber(|(id, dispatch)| {
                 let span = dispatch.downcast_ref::<Registry>().unwrap().span(id).unwrap();
@@ -66,7 +73,11 @@ mod tests {
         };
         let subscriber = tracing_subscriber::fmt().with_ansi(false).fmt_fields(format).finish();
         tracing::subscriber::with_default(subscriber, || {
-            [tracing::info_span!("a", method = "GET", path), tracing::info_span!("b", number = 1, path)].map(text)
+            [
+                tracing::info_span!("a", method = "GET", path),
+                tracing::info_span!("b", number = 1, path),
+            ]
+            .map(text)
         })
     }
 

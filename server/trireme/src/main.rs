@@ -30,13 +30,20 @@ fn main() -> ExitCode {
     trireme_pki::tls::install_provider();
     panic_boundary::install_hook();
     let ready = if planted_bugs::ACTIVE && std::env::var_os(planted_bugs::VARIABLE).is_none() {
-        Err(anyhow::anyhow!("this build has bugs planted in it: {} must name one, or none", planted_bugs::VARIABLE))
+        Err(anyhow::anyhow!(
+            "this build has bugs planted in it: {} must name one, or none",
+            planted_bugs::VARIABLE
+        ))
     } else {
         Ok(())
     };
     let Err(error) = ready.and_then(|()| cli::run()) else { exit(0) };
     let _ = writeln!(std::io::stderr().lock(), "trireme: {error:#}");
-    exit(if error.is::<trireme_master::Removed>() { trireme_master::Removed::EXIT_STATUS } else { 1 })
+    exit(if error.is::<trireme_master::Removed>() {
+        trireme_master::Removed::EXIT_STATUS
+    } else {
+        1
+    })
 }
 
 /// Ends the process without C's exit handlers. They destroy RocksDB's static objects, and a thread that is still opening or closing

@@ -123,21 +123,28 @@ struct File {
 impl File {
     fn read(command: &Command, line: &[OsString]) -> Result<Self> {
         let mut file = Self::default();
-        let kubelet_flag = command.get_arguments().find(|arg| arg.get_long() == Some(kubelet_config::FLAG));
+        let kubelet_flag =
+            command.get_arguments().find(|arg| arg.get_long() == Some(kubelet_config::FLAG));
         if let Some(path) = path_of(line) {
             let shown = path.display();
-            let text = std::fs::read(&path).with_context(|| format!("reading the configuration {shown}"))?;
+            let text = std::fs::read(&path)
+                .with_context(|| format!("reading the configuration {shown}"))?;
             file.whitespace = whitespace_hint(&text);
             if kubelet_flag.is_some() && kubelet_config::is_one(&text) {
                 file.values.insert(kubelet_config::FLAG.to_owned(), vec![shown.to_string()]);
             } else {
-                file.values = parse(&text)
-                    .with_context(|| format!("the configuration {shown} is not usable{}", file.whitespace))?;
-                let place = |key: &String| (key.clone(), format!("{shown}: {}", yaml::with_line(&text, key)));
+                file.values = parse(&text).with_context(|| {
+                    format!("the configuration {shown} is not usable{}", file.whitespace)
+                })?;
+                let place = |key: &String| {
+                    (key.clone(), format!("{shown}: {}", yaml::with_line(&text, key)))
+                };
                 file.places = file.values.keys().map(place).collect();
             }
         }
-        if let Some(path) = kubelet_flag.and_then(|flag| setting(flag, line, &file.values)?.values.pop()) {
+        if let Some(path) =
+            kubelet_flag.and_then(|flag| setting(flag, line, &file.values)?.values.pop())
+        {
             let config = kubelet_config::read(Path::new(&path), command);
             (file.errors, file.warnings) = (config.errors, config.warnings);
             for kubelet_config::Setting { flag, place, values } in config.settings {
@@ -167,7 +174,8 @@ fn parse(text: impl AsRef<[u8]>) -> Result<BTreeMap<String, Vec<String>>> {
                 Value::Array(items) => items.iter().map(|item| word(&key, item)).collect(),
                 one => word(&key, &one).map(|word| vec![word]),
             };
-            let values = values.map_err(|fault| anyhow!(yaml::with_line(text.as_ref(), &fault.to_string())))?;
+            let values = values
+                .map_err(|fault| anyhow!(yaml::with_line(text.as_ref(), &fault.to_string())))?;
             Ok((key.to_string(), values))
         })
         .collect()
@@ -176,7 +184,9 @@ fn parse(text: impl AsRef<[u8]>) -> Result<BTreeMap<String, Vec<String>>> {
 fn word(key: &str, value: &Value) -> Result<String> {
     match value {
         // However a switch is capitalised.
-        Value::String(text) if ["true", "false"].iter().any(|word| text.eq_ignore_ascii_case(word)) => {
+        Value::String(text)
+            if ["true", "false"].iter().any(|word| text.eq_ignore_ascii_case(word)) =>
+        {
             Ok(text.to_ascii_lowercase())
         }
         Value::String(text) => Ok(text.to_string()),
@@ -193,7 +203,10 @@ fn setting(arg: &Arg, flags: &[OsString], file: &BTreeMap<String, Vec<String>>) 
     }
     let from_environment = arg.get_env().and_then(std::env::var_os);
     if let Some(value) = from_environment {
-        return Some(Setting { values: vec![value.to_string_lossy().into_owned()], source: "environment" });
+        return Some(Setting {
+            values: vec![value.to_string_lossy().into_owned()],
+            source: "environment",
+        });
     }
     file.get(long).map(|values| Setting { values: values.clone(), source: "file" })
 }
@@ -212,8 +225,11 @@ fn given(arg: &Arg, flags: &[OsString]) -> Vec<String> {
         if let Some(value) = rest.strip_prefix('=') {
             found.push(value.to_owned());
         } else {
-            let value =
-                if takes_value(arg) { words.next().map(|value| value.into_owned()) } else { Some("true".to_owned()) };
+            let value = if takes_value(arg) {
+                words.next().map(|value| value.into_owned())
+            } else {
+                Some("true".to_owned())
+            };
             found.extend(value);
         }
     }
@@ -235,7 +251,9 @@ fn flags(arg: &Arg, values: &[String]) -> Vec<String> {
 
 fn split(arg: &Arg, values: &[String]) -> Vec<String> {
     match arg.get_value_delimiter() {
-        Some(delimiter) => values.iter().flat_map(|value| value.split(delimiter)).map(str::to_owned).collect(),
+        Some(delimiter) => {
+            values.iter().flat_map(|value| value.split(delimiter)).map(str::to_owned).collect()
+        }
         None => values.to_vec(),
     }
 }
@@ -250,8 +268,10 @@ fn try_value(arg: &Arg, value: &str) -> Result<(), String> {
     }
     // Not a clone: that would name the settings that it requires or conflicts with, and this command has none of them.
     let alone = Arg::new("value").long("value").value_parser(arg.get_value_parser().clone());
-    let parsed =
-        Command::new("setting").no_binary_name(true).arg(alone).try_get_matches_from([format!("--value={value}")]);
+    let parsed = Command::new("setting")
+        .no_binary_name(true)
+        .arg(alone)
+        .try_get_matches_from([format!("--value={value}")]);
     parsed.map(drop).map_err(|error| {
         let why = match (error.source(), error.get(ContextKind::ValidValue)) {
             (Some(why), _) => why.to_string(),
@@ -323,7 +343,8 @@ fn show(root: Command, line: Vec<OsString>, name: &str) -> Result<String> {
     let File { values: file, warnings, .. } = File::read(&command, &line)?;
     // What is required and missing is shown as such instead of ending the command.
     let relaxed = settings(&root, &command).cloned().map(|arg| arg.required(false).global(false));
-    let relaxed = Command::new("settings").no_binary_name(true).args(relaxed).arg(Arg::new(FLAG).long(FLAG));
+    let relaxed =
+        Command::new("settings").no_binary_name(true).args(relaxed).arg(Arg::new(FLAG).long(FLAG));
     let start = merged.iter().position(|word| word == name).map_or(0, |at| at + 1);
     let matches = relaxed.try_get_matches_from(&merged[start..])?;
     let mut lines: Vec<_> = warnings.iter().map(|warning| format!("# {warning}")).collect();
@@ -353,7 +374,8 @@ fn entry(arg: &Arg, long: &str, values: &[String], source: &str) -> String {
         [] => format!("# {long}:  # {source}"),
         [one] if !many => format!("{long}: {}  # {source}", quoted(one)),
         all => {
-            let items: String = all.iter().map(|value| format!("\n  - {}", quoted(value))).collect();
+            let items: String =
+                all.iter().map(|value| format!("\n  - {}", quoted(value))).collect();
             format!("{long}:  # {source}{items}")
         }
     }
@@ -390,7 +412,8 @@ mod tests {
     }
 
     fn line(file: &Path, flags: &[&str]) -> Vec<OsString> {
-        let mut line: Vec<OsString> = vec!["trireme".into(), "server".into(), "--config".into(), file.into()];
+        let mut line: Vec<OsString> =
+            vec!["trireme".into(), "server".into(), "--config".into(), file.into()];
         line.extend(flags.iter().map(OsString::from));
         line
     }
@@ -465,7 +488,10 @@ mod tests {
 
     #[test]
     fn a_key_without_a_value_is_not_set() {
-        assert_eq!(parse("\u{feff}member:\n#  - a\nname: m1\n").unwrap().keys().collect::<Vec<_>>(), ["name"]);
+        assert_eq!(
+            parse("\u{feff}member:\n#  - a\nname: m1\n").unwrap().keys().collect::<Vec<_>>(),
+            ["name"]
+        );
     }
 
     #[test]
@@ -481,8 +507,13 @@ mod tests {
         ] {
             assert!(error.contains(expected), "{expected:?} is not in\n{error}");
         }
-        let error = merge(&root(), line(file.path(), &["--every=6", "--format=xml"])).unwrap_err().to_string();
-        assert!(error.contains("every: expected a duration with the unit s, m, h or d: 30s"), "{error}");
+        let error = merge(&root(), line(file.path(), &["--every=6", "--format=xml"]))
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("every: expected a duration with the unit s, m, h or d: 30s"),
+            "{error}"
+        );
         assert!(error.contains("format: one of json, yaml is expected: \"xml\" (flag)"), "{error}");
         let error = merge(&root(), line(file.path(), &["--listen=there"])).unwrap_err().to_string();
         assert!(error.contains("\"there\" (flag)"), "{error}");
@@ -516,7 +547,8 @@ mod tests {
             ("name:\u{a0}m1", "line 1 has a no-break space"),
             ("member:\n\t- a", "line 2 is indented with a tab"),
         ] {
-            let error = format!("{:#}", merge(&root(), line(written(text).path(), &[])).unwrap_err());
+            let error =
+                format!("{:#}", merge(&root(), line(written(text).path(), &[])).unwrap_err());
             assert!(error.contains(expected), "{error}");
         }
     }

@@ -9,9 +9,12 @@ pub fn use_builtin_name_services() {
     unsafe extern "C" {
         fn __nss_configure_lookup(database: *const c_char, sources: *const c_char) -> c_int;
     }
-    for (database, sources) in
-        [(c"hosts", c"files dns"), (c"services", c"files"), (c"passwd", c"files"), (c"group", c"files")]
-    {
+    for (database, sources) in [
+        (c"hosts", c"files dns"),
+        (c"services", c"files"),
+        (c"passwd", c"files"),
+        (c"group", c"files"),
+    ] {
         // SAFETY: both texts end with a zero, and are never freed.
         unsafe { __nss_configure_lookup(database.as_ptr(), sources.as_ptr()) };
     }

@@ -35,20 +35,25 @@ pub async fn run(args: Args) -> Result<()> {
     let writes = WriteLog::default();
     let mut restarts = Vec::new();
     for number in 1..=args.crashes {
-        let restart =
-            crash(&cluster, &writes, args.writers, number).await.with_context(|| format!("crash {number}"))?;
+        let restart = crash(&cluster, &writes, args.writers, number)
+            .await
+            .with_context(|| format!("crash {number}"))?;
         println!("crash {number:>3}: serves again after {:>4} ms", restart.as_millis());
         restarts.push(restart);
         if number % 20 == 0 || number == args.crashes {
             let comparison = writes.compare(&cluster.client(number % 3).await?).await?;
-            anyhow::ensure!(comparison.lost == 0 && comparison.duplicated == 0, "after crash {number}: {comparison:?}");
+            anyhow::ensure!(
+                comparison.lost == 0 && comparison.duplicated == 0,
+                "after crash {number}: {comparison:?}"
+            );
         }
     }
     let mut comparisons = Vec::new();
     for index in 0..3 {
         comparisons.push(writes.compare(&cluster.client(index).await?).await?);
     }
-    let (lost, duplicated) = comparisons.iter().fold((0, 0), |(l, d), c| (l.max(c.lost), d.max(c.duplicated)));
+    let (lost, duplicated) =
+        comparisons.iter().fold((0, 0), |(l, d), c| (l.max(c.lost), d.max(c.duplicated)));
     let restart = summary_ms(restarts);
     println!(
         "{:#}",
@@ -57,7 +62,10 @@ pub async fn run(args: Args) -> Result<()> {
             "acknowledged": comparisons[0].acknowledged, "lost": lost, "applied_twice": duplicated,
         })
     );
-    anyhow::ensure!(lost == 0 && duplicated == 0, "{lost} writes were lost, and {duplicated} applied twice");
+    anyhow::ensure!(
+        lost == 0 && duplicated == 0,
+        "{lost} writes were lost, and {duplicated} applied twice"
+    );
     if args.check {
         let kept = restart["longest"].as_f64() <= Some(3000.0);
         anyhow::ensure!(kept, "a target of the crash benchmark is missed");
@@ -65,7 +73,12 @@ pub async fn run(args: Args) -> Result<()> {
     Ok(())
 }
 
-async fn crash(cluster: &Cluster, writes: &WriteLog, writers: usize, number: usize) -> Result<Duration> {
+async fn crash(
+    cluster: &Cluster,
+    writes: &WriteLog,
+    writers: usize,
+    number: usize,
+) -> Result<Duration> {
     let (stop, stopped) = watch::channel(false);
     let mut tasks = Vec::new();
     let begun = Instant::now();
@@ -73,10 +86,16 @@ async fn crash(cluster: &Cluster, writes: &WriteLog, writers: usize, number: usi
         let client = cluster.client(master).await?;
         for writer in 0..writers {
             let name = format!("c{number}-m{master}-w{writer}");
-            tasks.push(tokio::spawn(writes.clone().write(client.clone(), master, name, stopped.clone())));
+            tasks.push(tokio::spawn(writes.clone().write(
+                client.clone(),
+                master,
+                name,
+                stopped.clone(),
+            )));
         }
     }
-    wait_for(Duration::from_secs(120), || writes.next_acknowledged(begun, &[0, 1, 2]).is_some()).await?;
+    wait_for(Duration::from_secs(120), || writes.next_acknowledged(begun, &[0, 1, 2]).is_some())
+        .await?;
     let pause = StdRng::seed_from_u64(number as u64).random_range(0..300);
     tokio::time::sleep(Duration::from_millis(pause)).await;
     for name in ["m1", "m2", "m3"] {
@@ -89,8 +108,10 @@ async fn crash(cluster: &Cluster, writes: &WriteLog, writers: usize, number: usi
     let restarted = Instant::now();
     // All three at once, as after a power failure: a single master has no quorum.
     std::thread::scope(|scope| {
-        let starts: Vec<_> =
-            ["m1", "m2", "m3"].map(|name| scope.spawn(move || cluster.start(name))).into_iter().collect();
+        let starts: Vec<_> = ["m1", "m2", "m3"]
+            .map(|name| scope.spawn(move || cluster.start(name)))
+            .into_iter()
+            .collect();
         starts.into_iter().try_for_each(|start| start.join().expect("a start does not panic"))
     })?;
     Ok(restarted.elapsed())

@@ -38,8 +38,9 @@ pub async fn run(args: Args) -> Result<()> {
     let log = WriteLog::default();
     let mut rounds = Vec::new();
     for number in 1..=args.kills {
-        let round =
-            kill_leader(&cluster, &log, args.writers, number).await.with_context(|| format!("kill {number}"))?;
+        let round = kill_leader(&cluster, &log, args.writers, number)
+            .await
+            .with_context(|| format!("kill {number}"))?;
         println!(
             "kill {number:>3}: next write after {:>4} ms, next bound pod after {:>4} ms, failed on survivors: {}",
             round.write.as_millis(),
@@ -55,7 +56,8 @@ pub async fn run(args: Args) -> Result<()> {
     let failed: usize = rounds.iter().map(|r| r.failed).sum();
     let write = summary_ms(rounds.iter().map(|r| r.write).collect());
     let bound = summary_ms(rounds.iter().map(|r| r.bound).collect());
-    let (lost, duplicated) = comparisons.iter().fold((0, 0), |(l, d), c| (l.max(c.lost), d.max(c.duplicated)));
+    let (lost, duplicated) =
+        comparisons.iter().fold((0, 0), |(l, d), c| (l.max(c.lost), d.max(c.duplicated)));
     let result = json!({
         "benchmark": "failover", "kills": args.kills, "writers": args.writers * 2,
         "next_write_ms": write, "next_bound_pod_ms": bound, "failed_on_survivors": failed,
@@ -63,7 +65,8 @@ pub async fn run(args: Args) -> Result<()> {
     });
     println!("{result:#}");
     if args.check {
-        let kept = write["longest"].as_f64() <= Some(500.0) && bound["longest"].as_f64() <= Some(1000.0);
+        let kept =
+            write["longest"].as_f64() <= Some(500.0) && bound["longest"].as_f64() <= Some(1000.0);
         anyhow::ensure!(
             kept && failed == 0 && lost == 0 && duplicated == 0,
             "a target of the failover benchmark is missed"
@@ -73,7 +76,12 @@ pub async fn run(args: Args) -> Result<()> {
 }
 
 /// One round: load on two followers, the leader is killed, the load goes on, the leader is started again.
-async fn kill_leader(cluster: &Cluster, log: &WriteLog, writers: usize, number: usize) -> Result<Round> {
+async fn kill_leader(
+    cluster: &Cluster,
+    log: &WriteLog,
+    writers: usize,
+    number: usize,
+) -> Result<Round> {
     let leader = cluster.leader().await?;
     let survivors: Vec<usize> = (0..3).filter(|i| *i != leader).collect();
     let (stop, stopped) = watch::channel(false);
@@ -82,18 +90,26 @@ async fn kill_leader(cluster: &Cluster, log: &WriteLog, writers: usize, number: 
         let client = cluster.client(master).await?;
         for writer in 0..writers {
             let name = format!("r{number}-m{master}-w{writer}");
-            tasks.push(tokio::spawn(log.clone().write(client.clone(), master, name, stopped.clone())));
+            tasks.push(tokio::spawn(log.clone().write(
+                client.clone(),
+                master,
+                name,
+                stopped.clone(),
+            )));
         }
     }
     let begun = Instant::now();
-    let pods = tokio::spawn(bind_pods(cluster.client(survivors[0]).await?, number, stopped.clone()));
+    let pods =
+        tokio::spawn(bind_pods(cluster.client(survivors[0]).await?, number, stopped.clone()));
     // The load must run before the kill: otherwise the first write would include the time to connect.
-    wait_for(Duration::from_secs(120), || log.next_acknowledged(begun, &survivors).is_some()).await?;
+    wait_for(Duration::from_secs(120), || log.next_acknowledged(begun, &survivors).is_some())
+        .await?;
     tokio::time::sleep(Duration::from_millis(200 + 37 * (number as u64 % 10))).await;
 
     let killed = Instant::now();
     cluster.kill(&format!("m{}", leader + 1))?;
-    wait_for(Duration::from_secs(20), || log.next_acknowledged(killed, &survivors).is_some()).await?;
+    wait_for(Duration::from_secs(20), || log.next_acknowledged(killed, &survivors).is_some())
+        .await?;
     let write = log.next_acknowledged(killed, &survivors).context("a write after the kill")?;
     tokio::time::sleep(Duration::from_millis(1500)).await;
     stop.send_replace(true);
@@ -101,19 +117,27 @@ async fn kill_leader(cluster: &Cluster, log: &WriteLog, writers: usize, number: 
         task.await?;
     }
     let bindings = pods.await??;
-    let bound = bindings.iter().filter(|(sent, _)| *sent > killed).map(|(_, bound)| *bound - killed).min();
+    let bound =
+        bindings.iter().filter(|(sent, _)| *sent > killed).map(|(_, bound)| *bound - killed).min();
     let failed = log.failures(&survivors, begun).len();
     cluster.start(&format!("m{}", leader + 1))?;
     Ok(Round { write, bound: bound.context("no pod was bound within 1.5 s of the kill")?, failed })
 }
 
 /// Creates a pod every 20 ms, and records when each was created and when it was bound.
-async fn bind_pods(client: Client, round: usize, stop: watch::Receiver<bool>) -> Result<Vec<(Instant, Instant)>> {
+async fn bind_pods(
+    client: Client,
+    round: usize,
+    stop: watch::Receiver<bool>,
+) -> Result<Vec<(Instant, Instant)>> {
     let path = "/api/v1/namespaces/default/pods";
     let list = client.get(&format!("{path}?limit=1")).await?.success()?;
     let version = list["metadata"]["resourceVersion"].as_str().unwrap_or("0").to_owned();
-    let mut events =
-        client.watch(&format!("{path}?watch=true&labelSelector=round%3D{round}&resourceVersion={version}")).await?;
+    let mut events = client
+        .watch(&format!(
+            "{path}?watch=true&labelSelector=round%3D{round}&resourceVersion={version}"
+        ))
+        .await?;
     let creating = {
         let (client, stop) = (client.clone(), stop.clone());
         tokio::spawn(async move {
@@ -131,7 +155,11 @@ async fn bind_pods(client: Client, round: usize, stop: watch::Receiver<bool>) ->
                     "spec": {"containers": [{"name": "c", "image": "pause"}], "terminationGracePeriodSeconds": 0},
                 });
                 let moment = Instant::now();
-                if client.post("/api/v1/namespaces/default/pods", &pod).await.is_ok_and(|r| r.status.is_success()) {
+                if client
+                    .post("/api/v1/namespaces/default/pods", &pod)
+                    .await
+                    .is_ok_and(|r| r.status.is_success())
+                {
                     sent.insert(name, moment);
                 }
             }

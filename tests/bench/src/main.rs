@@ -56,7 +56,10 @@ enum Benchmark {
 fn main() -> anyhow::Result<()> {
     // A thousand clients overflow the threads' own queues. At tokio's interval, those in the shared one would wait ten times as long as
     // the others, and their time would be taken for the server's.
-    let runtime = tokio::runtime::Builder::new_multi_thread().global_queue_interval(4).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .global_queue_interval(4)
+        .enable_all()
+        .build()?;
     runtime.block_on(run(Cli::parse().benchmark))
 }
 

@@ -34,7 +34,8 @@ impl Peer {
         let dir = tempfile::Builder::new().prefix("trireme-peer-").tempdir()?;
         let etcd = Etcd::start(&bin.join("etcd"))?;
         let flags = ["--max-requests-inflight=4000", "--max-mutating-requests-inflight=2000"];
-        let api_server = KubeApiserver::start(&bin.join("kube-apiserver"), &etcd.addresses(), &flags).await?;
+        let api_server =
+            KubeApiserver::start(&bin.join("kube-apiserver"), &etcd.addresses(), &flags).await?;
         Ok(Self { managers: Vec::new(), api_server, etcd, dir })
     }
 
@@ -56,8 +57,14 @@ impl Peer {
         for name in ["kube-controller-manager", "kube-scheduler"] {
             let mut command = Command::new(bin.join(name));
             command.arg("--kubeconfig").arg(&kubeconfig);
-            command.args(["--kube-api-qps=10000", "--kube-api-burst=10000", "--leader-elect=false", "--secure-port=0"]);
-            self.managers.push(Process::start(&mut command, &self.dir.path().join(format!("{name}.log")))?);
+            command.args([
+                "--kube-api-qps=10000",
+                "--kube-api-burst=10000",
+                "--leader-elect=false",
+                "--secure-port=0",
+            ]);
+            self.managers
+                .push(Process::start(&mut command, &self.dir.path().join(format!("{name}.log")))?);
         }
         Ok(())
     }
@@ -78,7 +85,12 @@ impl Peer {
 
     /// The servers' processes: the three etcd and kube-apiserver.
     pub fn servers(&self) -> Vec<(String, i32)> {
-        let members = self.etcd.pids().into_iter().enumerate().map(|(index, pid)| (format!("etcd{index}"), pid));
+        let members = self
+            .etcd
+            .pids()
+            .into_iter()
+            .enumerate()
+            .map(|(index, pid)| (format!("etcd{index}"), pid));
         members.chain([("kube-apiserver".to_owned(), self.api_server.pid())]).collect()
     }
 }

@@ -67,9 +67,9 @@ impl Pods {
         match event["type"].as_str() {
             Some("DELETED") => drop(self.seen.remove(&name)),
             Some("ADDED" | "MODIFIED") => {
-                let ready = object["status"]["conditions"]
-                    .as_array()
-                    .is_some_and(|all| all.iter().any(|c| c["type"] == "Ready" && c["status"] == "True"));
+                let ready = object["status"]["conditions"].as_array().is_some_and(|all| {
+                    all.iter().any(|c| c["type"] == "Ready" && c["status"] == "True")
+                });
                 let terminating = object["metadata"]["deletionTimestamp"].is_string();
                 self.seen.insert(name, (ready && !terminating, terminating));
             }
@@ -92,14 +92,24 @@ pub async fn run(args: Args) -> Result<()> {
     client.post(path, &deployment(&args)).await?.success().context("creating the Deployment")?;
     wait_until_rolled(&cluster, args.replicas, "1").await.context("the first version")?;
 
-    let list =
-        cluster.client(0).await?.get("/api/v1/namespaces/default/pods?labelSelector=app%3Drolling").await?.success()?;
+    let list = cluster
+        .client(0)
+        .await?
+        .get("/api/v1/namespaces/default/pods?labelSelector=app%3Drolling")
+        .await?
+        .success()?;
     let pods = Arc::new(Mutex::new(Pods::begin(&list["items"])));
-    let revision = list["metadata"]["resourceVersion"].as_str().context("a resourceVersion")?.to_owned();
+    let revision =
+        list["metadata"]["resourceVersion"].as_str().context("a resourceVersion")?.to_owned();
     let (stop, stopped) = watch::channel(false);
     let addresses = [cluster.api(0), cluster.api(1), cluster.api(2)];
-    let watching =
-        tokio::spawn(follow(addresses, cluster.credentials().clone(), revision, pods.clone(), stopped.clone()));
+    let watching = tokio::spawn(follow(
+        addresses,
+        cluster.credentials().clone(),
+        revision,
+        pods.clone(),
+        stopped.clone(),
+    ));
 
     let begun = Instant::now();
     let patch = json!({"spec": {"template": {"metadata": {"annotations": {"version": "2"}}}}});
@@ -107,7 +117,10 @@ pub async fn run(args: Args) -> Result<()> {
     let kills = roll_with_kills(&cluster, &args).await?;
     let took = begun.elapsed();
     // The watch must have seen the last pods.
-    wait_for(Duration::from_secs(30), || pods.lock().expect("no panic while held").seen.len() == args.replicas).await?;
+    wait_for(Duration::from_secs(30), || {
+        pods.lock().expect("no panic while held").seen.len() == args.replicas
+    })
+    .await?;
     stop.send_replace(true);
     watching.await??;
 
@@ -122,8 +135,16 @@ pub async fn run(args: Args) -> Result<()> {
         })
     );
     ensure!(kills > 0, "the roll ended before the first kill");
-    ensure!(seen.most_alive <= args.replicas + surge, "{} pods that were not terminating", seen.most_alive);
-    ensure!(seen.fewest_available >= args.replicas - unavailable, "only {} available pods", seen.fewest_available);
+    ensure!(
+        seen.most_alive <= args.replicas + surge,
+        "{} pods that were not terminating",
+        seen.most_alive
+    );
+    ensure!(
+        seen.fewest_available >= args.replicas - unavailable,
+        "only {} available pods",
+        seen.fewest_available
+    );
     Ok(())
 }
 
@@ -151,12 +172,16 @@ async fn any_client(cluster: &Cluster) -> Result<Client> {
 }
 
 async fn rolled(cluster: &Cluster, replicas: usize, version: &str) -> Result<bool> {
-    let reply =
-        any_client(cluster).await?.get("/apis/apps/v1/namespaces/default/deployments/rolling").await?.success()?;
+    let reply = any_client(cluster)
+        .await?
+        .get("/apis/apps/v1/namespaces/default/deployments/rolling")
+        .await?
+        .success()?;
     let status = |field: &str| reply["status"][field].as_u64().unwrap_or(0) as usize;
     Ok(reply["metadata"]["annotations"]["deployment.kubernetes.io/revision"] == version
         && reply["status"]["observedGeneration"] == reply["metadata"]["generation"]
-        && [status("updatedReplicas"), status("availableReplicas"), status("replicas")] == [replicas; 3])
+        && [status("updatedReplicas"), status("availableReplicas"), status("replicas")]
+            == [replicas; 3])
 }
 
 async fn wait_until_rolled(cluster: &Cluster, replicas: usize, version: &str) -> Result<()> {

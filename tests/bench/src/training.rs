@@ -30,7 +30,8 @@ const WORKERS: usize = 16;
 /// When a request fails.
 pub async fn train() -> Result<()> {
     for arguments in BENCHMARKS {
-        Box::pin(run(Cli::parse_from(["bench"].into_iter().chain(arguments.split(' '))).benchmark)).await?;
+        Box::pin(run(Cli::parse_from(["bench"].into_iter().chain(arguments.split(' '))).benchmark))
+            .await?;
     }
     let cluster = Cluster::up(3, 0)?;
     let client = cluster.client(0).await?;
@@ -47,7 +48,10 @@ async fn edit(client: Client, number: usize) -> Result<()> {
         let spec = json!({"minReadySeconds": version, "selector": {"matchLabels": labels}, "template": template});
         let object = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec});
         let applied = format!("{path}?fieldManager=training");
-        client.send(Method::PATCH, &applied, "application/apply-patch+yaml", object.to_string()).await?.ok()?;
+        client
+            .send(Method::PATCH, &applied, "application/apply-patch+yaml", object.to_string())
+            .await?
+            .ok()?;
     }
     for (kind, patch) in [
         (
@@ -56,13 +60,20 @@ async fn edit(client: Client, number: usize) -> Result<()> {
         ),
         ("json-patch", json!([{"op": "add", "path": "/metadata/labels", "value": labels}])),
     ] {
-        client.send(Method::PATCH, &path, &format!("application/{kind}+json"), patch.to_string()).await?.ok()?;
+        client
+            .send(Method::PATCH, &path, &format!("application/{kind}+json"), patch.to_string())
+            .await?
+            .ok()?;
     }
-    let replaced = protobuf.send(Method::PUT, &path, PROTOBUF, protobuf.get(&path).await?.body).await?;
+    let replaced =
+        protobuf.send(Method::PUT, &path, PROTOBUF, protobuf.get(&path).await?.body).await?;
     // The controller writes the status meanwhile.
     if replaced.status != http::StatusCode::CONFLICT {
         replaced.ok()?;
     }
-    protobuf.get(&format!("/api/v1/namespaces/default/pods?labelSelector=app!={name}&limit=20")).await?.ok()?;
+    protobuf
+        .get(&format!("/api/v1/namespaces/default/pods?labelSelector=app!={name}&limit=20"))
+        .await?
+        .ok()?;
     client.delete(&path).await?.ok()
 }

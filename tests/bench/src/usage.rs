@@ -25,7 +25,8 @@ pub fn of(pids: &[i32]) -> Result<Usage> {
     let page = rustix::param::page_size() as u64;
     let mut sum = Usage::default();
     for pid in pids {
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).with_context(|| format!("process {pid}"))?;
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))
+            .with_context(|| format!("process {pid}"))?;
         sum.cpu += Duration::from_millis((field(&stat, 14) + field(&stat, 15)) * 1000 / tick);
         sum.memory_bytes += field(&stat, 24) * page;
     }
@@ -45,12 +46,18 @@ impl Scheduled {
     fn read(schedstat: &Path) -> Option<Self> {
         let text = std::fs::read_to_string(schedstat).ok()?;
         let mut fields = text.split_whitespace().map(str::parse::<u64>);
-        Some(Self { cpu: Duration::from_nanos(fields.next()?.ok()?), switches: fields.nth(1)?.ok()? })
+        Some(Self {
+            cpu: Duration::from_nanos(fields.next()?.ok()?),
+            switches: fields.nth(1)?.ok()?,
+        })
     }
 
     /// What was added to an earlier count.
     pub fn since(self, before: Self) -> Self {
-        Self { cpu: self.cpu.saturating_sub(before.cpu), switches: self.switches.saturating_sub(before.switches) }
+        Self {
+            cpu: self.cpu.saturating_sub(before.cpu),
+            switches: self.switches.saturating_sub(before.switches),
+        }
     }
 }
 
@@ -76,7 +83,9 @@ pub fn of_this_thread() -> Result<Scheduled> {
 pub fn scheduled(pids: &[i32]) -> Result<Scheduled> {
     let mut sum = Scheduled::default();
     for pid in pids {
-        for task in std::fs::read_dir(format!("/proc/{pid}/task")).with_context(|| format!("process {pid}"))? {
+        for task in std::fs::read_dir(format!("/proc/{pid}/task"))
+            .with_context(|| format!("process {pid}"))?
+        {
             sum += Scheduled::read(&task?.path().join("schedstat")).unwrap_or_default();
         }
     }
@@ -98,11 +107,15 @@ pub fn by_thread(pids: &[i32]) -> Result<BTreeMap<String, Duration>> {
     let tick = rustix::param::clock_ticks_per_second();
     let mut threads = BTreeMap::<String, Duration>::new();
     for pid in pids {
-        let tasks = std::fs::read_dir(format!("/proc/{pid}/task")).with_context(|| format!("process {pid}"))?;
+        let tasks = std::fs::read_dir(format!("/proc/{pid}/task"))
+            .with_context(|| format!("process {pid}"))?;
         for task in tasks {
             // A thread may end while we look.
             let Ok(stat) = std::fs::read_to_string(task?.path().join("stat")) else { continue };
-            let name = stat.split_once('(').and_then(|(_, rest)| rest.rsplit_once(')')).map_or("", |(name, _)| name);
+            let name = stat
+                .split_once('(')
+                .and_then(|(_, rest)| rest.rsplit_once(')'))
+                .map_or("", |(name, _)| name);
             let family = name.split(['-', ':', '_']).next().unwrap_or(name).to_owned();
             let ms = (field(&stat, 14) + field(&stat, 15)) * 1000 / tick;
             *threads.entry(family).or_default() += Duration::from_millis(ms);
@@ -116,8 +129,10 @@ pub fn by_thread(pids: &[i32]) -> Result<BTreeMap<String, Duration>> {
 /// # Errors
 /// When it is gone.
 pub fn peak(pid: i32) -> Result<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).with_context(|| format!("process {pid}"))?;
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))
+        .with_context(|| format!("process {pid}"))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap_or_default();
-    let kilobytes: u64 = line.split_whitespace().next().and_then(|number| number.parse().ok()).unwrap_or(0);
+    let kilobytes: u64 =
+        line.split_whitespace().next().and_then(|number| number.parse().ok()).unwrap_or(0);
     Ok(kilobytes << 10)
 }

@@ -58,7 +58,13 @@ pub struct Comparison {
 impl WriteLog {
     /// Runs one writer, which creates ConfigMaps one after another until `stop` is true. Each has its request id as a
     /// label and a generated name, so that a write that is applied twice creates two objects.
-    pub async fn write(self, client: Client, master: usize, writer: String, stop: watch::Receiver<bool>) {
+    pub async fn write(
+        self,
+        client: Client,
+        master: usize,
+        writer: String,
+        stop: watch::Receiver<bool>,
+    ) {
         for number in 0.. {
             if *stop.borrow() {
                 return;
@@ -70,7 +76,8 @@ impl WriteLog {
                 "data": {"payload": "x".repeat(200)},
             });
             let sent = Instant::now();
-            let reply = client.post(&format!("/api/v1/namespaces/{NAMESPACE}/configmaps"), &object).await;
+            let reply =
+                client.post(&format!("/api/v1/namespaces/{NAMESPACE}/configmaps"), &object).await;
             let answer = match reply {
                 Ok(reply) if reply.status.as_u16() == 201 => Answer::Acknowledged,
                 Ok(reply) => Answer::Failed(reply.status.as_u16()),
@@ -91,11 +98,15 @@ impl WriteLog {
     /// # Errors
     /// When the list fails.
     pub async fn compare(&self, client: &Client) -> Result<Comparison> {
-        let list =
-            client.get(&format!("/api/v1/namespaces/{NAMESPACE}/configmaps?labelSelector={LABEL}")).await?.success()?;
+        let list = client
+            .get(&format!("/api/v1/namespaces/{NAMESPACE}/configmaps?labelSelector={LABEL}"))
+            .await?
+            .success()?;
         let mut found: BTreeMap<&str, usize> = BTreeMap::new();
         for item in list["items"].as_array().into_iter().flatten() {
-            *found.entry(item["metadata"]["labels"][LABEL].as_str().unwrap_or_default()).or_default() += 1;
+            *found
+                .entry(item["metadata"]["labels"][LABEL].as_str().unwrap_or_default())
+                .or_default() += 1;
         }
         let writes = self.0.lock().expect("no panic while held");
         let acknowledged = writes.iter().filter(|w| w.answer == Answer::Acknowledged);
@@ -113,7 +124,9 @@ impl WriteLog {
             .iter()
             .rev()
             .take_while(|w| w.answered > moment)
-            .filter(|w| w.answer == Answer::Acknowledged && masters.contains(&w.master) && w.sent > moment)
+            .filter(|w| {
+                w.answer == Answer::Acknowledged && masters.contains(&w.master) && w.sent > moment
+            })
             .map(|w| w.answered - moment)
             .min()
     }
@@ -122,7 +135,10 @@ impl WriteLog {
     pub fn failures(&self, masters: &[usize], since: Instant) -> Vec<Answer> {
         let writes = self.0.lock().expect("no panic while held");
         let answered = writes.iter().rev().take_while(|w| w.answered > since);
-        answered.filter(|w| w.answer != Answer::Acknowledged && masters.contains(&w.master)).map(|w| w.answer).collect()
+        answered
+            .filter(|w| w.answer != Answer::Acknowledged && masters.contains(&w.master))
+            .map(|w| w.answer)
+            .collect()
     }
 }
 

@@ -6,8 +6,12 @@ use std::process::Command;
 
 #[track_caller]
 fn check(args: &[&str], expected: &[&str]) {
-    let output = Command::new(env!("CARGO_BIN_EXE_tests-bench")).args(args).output().expect("the benchmarks");
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let output = Command::new(env!("CARGO_BIN_EXE_tests-bench"))
+        .args(args)
+        .output()
+        .expect("the benchmarks");
+    let (out, err) =
+        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{args:?}: {out}{err}");
     for words in expected {
         assert!(out.contains(words), "{args:?}: {words:?} is not in\n{out}{err}");
@@ -35,7 +39,8 @@ fn rolling_update_finishes_while_leaders_are_killed() {
 
 #[test]
 fn api_benchmark_runs_without_kubernetes() {
-    let sizes = ["--pods=20", "--gets=50", "--watchers=2", "--watched=3", "--deployed=20", "--agents=2"];
+    let sizes =
+        ["--pods=20", "--gets=50", "--watchers=2", "--watched=3", "--deployed=20", "--agents=2"];
     check(
         &[&["api", "--alone"][..], &sizes].concat(),
         &["Deployment to bound, pods per second", "\"kubernetes\":null"],
@@ -44,17 +49,26 @@ fn api_benchmark_runs_without_kubernetes() {
 
 #[test]
 fn history_benchmark_reads_the_past() {
-    check(&["history", "--namespaces=1", "--writes=50", "--versions=2000"], &["namespace_at_a_past_time"]);
+    check(
+        &["history", "--namespaces=1", "--writes=50", "--versions=2000"],
+        &["namespace_at_a_past_time"],
+    );
 }
 
 #[test]
 fn store_benchmark_runs_without_etcd() {
-    check(&["store", "--alone", "--seconds=0.05", "--only=put, 100 on 4"], &["trireme put, 100 on 4"]);
+    check(
+        &["store", "--alone", "--seconds=0.05", "--only=put, 100 on 4"],
+        &["trireme put, 100 on 4"],
+    );
 }
 
 #[test]
 fn store_benchmark_has_the_floor_for_one_client() {
-    check(&["store", "--alone", "--seconds=0.05", "--only=put, 1 on 1"], &["floor   put, 1 on 1", "switches"]);
+    check(
+        &["store", "--alone", "--seconds=0.05", "--only=put, 1 on 1"],
+        &["floor   put, 1 on 1", "switches"],
+    );
 }
 
 #[test]
@@ -64,12 +78,18 @@ fn scale_benchmark_delivers_watch_events_in_order() {
 
 #[test]
 fn schedule_benchmark_binds_every_pod() {
-    check(&["schedule", "--alone", "--masters=1", "--nodes=10", "--pods=30", "--only=spread"], &["\"bound\":30"]);
+    check(
+        &["schedule", "--alone", "--masters=1", "--nodes=10", "--pods=30", "--only=spread"],
+        &["\"bound\":30"],
+    );
 }
 
 #[test]
 fn cluster_benchmark_finishes_its_rolling_update() {
-    check(&["scale", "--cluster", "--size=0.002"], &["10 nodes, 300 pods, 3 Services", "rolling update"]);
+    check(
+        &["scale", "--cluster", "--size=0.002"],
+        &["10 nodes, 300 pods, 3 Services", "rolling update"],
+    );
 }
 
 #[test]

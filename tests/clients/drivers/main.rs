@@ -18,16 +18,26 @@ fn value_of(leader: Option<v1::Entry>) -> String {
 }
 
 async fn within<T>(timeout: Duration, work: impl Future<Output = T>) -> Result<T, Error> {
-    tokio::time::timeout(timeout, work).await.map_err(|elapsed| Error::TimedOut(elapsed.to_string()))
+    tokio::time::timeout(timeout, work)
+        .await
+        .map_err(|elapsed| Error::TimedOut(elapsed.to_string()))
 }
 
 impl Driver {
-    async fn run(&mut self, timeout: Duration, command: &str, name: String, argument: String) -> Result<String, Error> {
+    async fn run(
+        &mut self,
+        timeout: Duration,
+        command: &str,
+        name: String,
+        argument: String,
+    ) -> Result<String, Error> {
         let client = || self.client.as_ref().unwrap().with_timeout(timeout);
         let session = || self.session.as_ref().unwrap();
         match command {
             "connect" => self.client = Some(Config::from_environment()?.connect()?),
-            "put" => return Ok(client().with_request_id(&argument)?.put(name, "").await?.to_string()),
+            "put" => {
+                return Ok(client().with_request_id(&argument)?.put(name, "").await?.to_string());
+            }
             "version" => {
                 return Ok(client()
                     .get(name, Freshness::Linearizable)
@@ -38,8 +48,11 @@ impl Driver {
                     .to_string());
             }
             "watch" => {
-                let mut watch =
-                    client().watch_keys(v1::KeyRange { start: name.into(), end: None }, argument.parse().ok(), false);
+                let mut watch = client().watch_keys(
+                    v1::KeyRange { start: name.into(), end: None },
+                    argument.parse().ok(),
+                    false,
+                );
                 let first = async {
                     loop {
                         if let Some(event) = watch.next().await?.into_iter().next() {
@@ -50,7 +63,11 @@ impl Driver {
                 return within(timeout, first).await?;
             }
             "session" => {
-                return Ok(self.session.insert(client().session(name.parse().unwrap()).await?).lease().to_string());
+                return Ok(self
+                    .session
+                    .insert(client().session(name.parse().unwrap()).await?)
+                    .lease()
+                    .to_string());
             }
             "alive" => return Ok(session().is_alive().to_string()),
             "wait" => within(timeout, session().ended()).await?,
@@ -61,15 +78,25 @@ impl Driver {
                 return Ok(self.lock.insert(lock).token().to_string());
             }
             "try-lock" => {
-                let Some(lock) = within(timeout, session().try_lock(&name)).await?? else { return Ok("held".into()) };
+                let Some(lock) = within(timeout, session().try_lock(&name)).await?? else {
+                    return Ok("held".into());
+                };
                 self.guard = lock.guard();
                 return Ok(self.lock.insert(lock).token().to_string());
             }
             "lost" => within(timeout, self.lock.as_ref().unwrap().lost()).await?,
             "guarded-put" => {
-                let put = v1::op::Op::Put(v1::PutOp { key: name.into(), value: argument.into(), lease: 0 });
+                let put = v1::op::Op::Put(v1::PutOp {
+                    key: name.into(),
+                    value: argument.into(),
+                    lease: 0,
+                });
                 let then = vec![v1::Op { op: Some(put) }];
-                let txn = v1::TxnRequest { compares: vec![self.guard.clone()], then, ..Default::default() };
+                let txn = v1::TxnRequest {
+                    compares: vec![self.guard.clone()],
+                    then,
+                    ..Default::default()
+                };
                 return Ok(client().txn(txn).await?.succeeded.to_string());
             }
             "release" => within(timeout, self.lock.take().unwrap().release()).await??,

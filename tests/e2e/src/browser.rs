@@ -27,9 +27,9 @@ pub struct Browser {
 
 /// The name of an installed browser.
 pub fn find_program() -> Option<&'static str> {
-    ["chromium", "chromium-browser", "google-chrome"]
-        .into_iter()
-        .find(|name| Command::new(name).arg("--version").output().is_ok_and(|output| output.status.success()))
+    ["chromium", "chromium-browser", "google-chrome"].into_iter().find(|name| {
+        Command::new(name).arg("--version").output().is_ok_and(|output| output.status.success())
+    })
 }
 
 impl Browser {
@@ -61,7 +61,8 @@ impl Browser {
         let commands = File::options().write(true).open(pipe("in"))?;
         let answers = read(File::open(pipe("out"))?);
         let (session, next, errors) = (String::new(), 0, Vec::new());
-        let mut browser = Self { child, commands, answers, session, next, errors, _profile: profile };
+        let mut browser =
+            Self { child, commands, answers, session, next, errors, _profile: profile };
         let target = browser.call("Target.createTarget", &json!({"url": "about:blank"}))?;
         let attach = json!({"targetId": target["targetId"], "flatten": true});
         let session = browser.call("Target.attachToTarget", &attach)?;
@@ -69,7 +70,8 @@ impl Browser {
         for domain in ["Page", "Runtime", "Log"] {
             browser.call(&format!("{domain}.enable"), &json!({}))?;
         }
-        let size = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
+        let size =
+            json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
         browser.call("Emulation.setDeviceMetricsOverride", &size)?;
         Ok(browser)
     }
@@ -83,7 +85,10 @@ impl Browser {
         self.commands.write_all(format!("{message}\0").as_bytes())?;
         self.commands.flush()?;
         loop {
-            let answer = self.answers.recv_timeout(TIMEOUT).with_context(|| format!("{method}: no answer"))?;
+            let answer = self
+                .answers
+                .recv_timeout(TIMEOUT)
+                .with_context(|| format!("{method}: no answer"))?;
             if answer["id"] == self.next {
                 ensure!(answer["error"].is_null(), "{method}: {}", answer["error"]);
                 return Ok(answer["result"].clone());
@@ -96,7 +101,9 @@ impl Browser {
     fn collect_error(&mut self, event: &Value) {
         let error = match event["method"].as_str() {
             Some("Runtime.exceptionThrown") => &event["params"]["exceptionDetails"],
-            Some("Log.entryAdded") if event["params"]["entry"]["level"] == "error" => &event["params"]["entry"],
+            Some("Log.entryAdded") if event["params"]["entry"]["level"] == "error" => {
+                &event["params"]["entry"]
+            }
             _ => return,
         };
         self.errors.push(error.to_string());
@@ -128,7 +135,8 @@ impl Browser {
     /// # Errors
     /// When the browser does not answer.
     pub fn value(&mut self, expression: &str) -> Result<Value> {
-        let answer = self.call("Runtime.evaluate", &json!({"expression": expression, "returnByValue": true}))?;
+        let answer = self
+            .call("Runtime.evaluate", &json!({"expression": expression, "returnByValue": true}))?;
         Ok(answer["result"]["value"].clone())
     }
 
@@ -149,7 +157,11 @@ impl Browser {
         // The evaluation fails while the page navigates.
         while !self.value(expression).is_ok_and(|value| value == true) {
             if begun.elapsed() > TIMEOUT {
-                bail!("{expression} is not true; the page shows:\n{}\n{:?}", self.text()?, self.errors);
+                bail!(
+                    "{expression} is not true; the page shows:\n{}\n{:?}",
+                    self.text()?,
+                    self.errors
+                );
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -177,10 +189,14 @@ impl Browser {
             "Escape" => 27,
             _ => 0,
         };
-        let down = json!({"type": "keyDown", "key": key, "text": text, "windowsVirtualKeyCode": code});
+        let down =
+            json!({"type": "keyDown", "key": key, "text": text, "windowsVirtualKeyCode": code});
         self.call("Input.dispatchKeyEvent", &down)?;
-        self.call("Input.dispatchKeyEvent", &json!({"type": "keyUp", "key": key, "windowsVirtualKeyCode": code}))
-            .map(drop)
+        self.call(
+            "Input.dispatchKeyEvent",
+            &json!({"type": "keyUp", "key": key, "windowsVirtualKeyCode": code}),
+        )
+        .map(drop)
     }
 
     /// Sets the preferred colour scheme, `light` or `dark`.
@@ -199,8 +215,11 @@ impl Browser {
     pub fn screenshot(&mut self, path: &Path) -> Result<()> {
         let answer = self.call("Page.captureScreenshot", &json!({"format": "png"}))?;
         let encoded = answer["data"].as_str().context("no picture")?;
-        let mut decoding =
-            Command::new("base64").arg("-d").stdin(Stdio::piped()).stdout(File::create(path)?).spawn()?;
+        let mut decoding = Command::new("base64")
+            .arg("-d")
+            .stdin(Stdio::piped())
+            .stdout(File::create(path)?)
+            .spawn()?;
         decoding.stdin.take().context("a pipe")?.write_all(encoded.as_bytes())?;
         ensure!(decoding.wait()?.success(), "base64 -d");
         Ok(())

@@ -40,10 +40,14 @@ impl Build {
     /// # Panics
     /// When one is missing, or is the binary under test.
     pub fn releases() -> Vec<Self> {
-        let lists = ["TRIREME_RELEASES", "TRIREME_PREVIOUS"].into_iter().filter_map(std::env::var_os);
+        let lists =
+            ["TRIREME_RELEASES", "TRIREME_PREVIOUS"].into_iter().filter_map(std::env::var_os);
         let paths = lists.flat_map(|list| std::env::split_paths(&list).collect::<Vec<_>>());
-        let resolve = |path: PathBuf| path.canonicalize().unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-        let paths: Vec<_> = paths.filter(|path| !path.as_os_str().is_empty()).map(resolve).collect();
+        let resolve = |path: PathBuf| {
+            path.canonicalize().unwrap_or_else(|e| panic!("{}: {e}", path.display()))
+        };
+        let paths: Vec<_> =
+            paths.filter(|path| !path.as_os_str().is_empty()).map(resolve).collect();
         assert!(!paths.contains(&resolve(binary())), "the binary under test is no earlier release");
         if paths.is_empty() {
             tests_skip::skip("no earlier release in TRIREME_RELEASES or TRIREME_PREVIOUS");

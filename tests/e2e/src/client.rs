@@ -32,12 +32,16 @@ impl Credentials {
     pub fn read(ca: &Path, cert: &Path, key: &Path) -> Result<Self> {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_file_iter(ca).with_context(|| format!("reading {}", ca.display()))? {
+        for certificate in CertificateDer::pem_file_iter(ca)
+            .with_context(|| format!("reading {}", ca.display()))?
+        {
             roots.add(certificate?)?;
         }
         let chain = CertificateDer::pem_file_iter(cert)?.collect::<Result<Vec<_>, _>>()?;
         let key = PrivateKeyDer::from_pem_file(key)?;
-        let mut config = ClientConfig::builder().with_root_certificates(roots).with_client_auth_cert(chain, key)?;
+        let mut config = ClientConfig::builder()
+            .with_root_certificates(roots)
+            .with_client_auth_cert(chain, key)?;
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Self(Arc::new(config)))
     }
@@ -48,7 +52,10 @@ impl Credentials {
     ///
     /// # Errors
     /// When the handshake fails.
-    pub async fn secure(&self, socket: TcpStream) -> Result<tokio_rustls::client::TlsStream<TcpStream>> {
+    pub async fn secure(
+        &self,
+        socket: TcpStream,
+    ) -> Result<tokio_rustls::client::TlsStream<TcpStream>> {
         let name = ServerName::from(socket.peer_addr()?.ip());
         Ok(TlsConnector::from(self.0.clone()).connect(name, socket).await?)
     }
@@ -59,7 +66,9 @@ impl Credentials {
     /// Never: ring speaks TLS 1.2 and 1.3.
     pub fn insecure() -> Self {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        Self(Arc::new(api_client::unverified_tls(provider).expect("ring speaks the default versions")))
+        Self(Arc::new(
+            api_client::unverified_tls(provider).expect("ring speaks the default versions"),
+        ))
     }
 }
 
@@ -112,7 +121,12 @@ impl Reply {
     /// # Errors
     /// On any other status, with the server's message.
     pub fn ok(&self) -> Result<()> {
-        anyhow::ensure!(self.status.is_success(), "{}: {}", self.status, String::from_utf8_lossy(&self.body));
+        anyhow::ensure!(
+            self.status.is_success(),
+            "{}: {}",
+            self.status,
+            String::from_utf8_lossy(&self.body)
+        );
         Ok(())
     }
 }
@@ -156,8 +170,14 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::connect`].
-    pub async fn connect_as(address: SocketAddr, certified: IpAddr, credentials: &Credentials) -> Result<Self> {
-        let socket = TcpStream::connect(address).await.with_context(|| format!("connecting to {address}"))?;
+    pub async fn connect_as(
+        address: SocketAddr,
+        certified: IpAddr,
+        credentials: &Credentials,
+    ) -> Result<Self> {
+        let socket = TcpStream::connect(address)
+            .await
+            .with_context(|| format!("connecting to {address}"))?;
         socket.set_nodelay(true)?;
         let name = ServerName::from(certified);
         let stream = TlsConnector::from(credentials.0.clone()).connect(name, socket).await?;
@@ -227,8 +247,15 @@ impl Client {
     ///
     /// # Errors
     /// When the connection breaks.
-    pub async fn open(&self, method: Method, path: &str, kind: &str, body: Bytes) -> Result<http::Response<Incoming>> {
-        let mut request = Request::builder().method(method).uri(format!("https://{}{path}", self.address));
+    pub async fn open(
+        &self,
+        method: Method,
+        path: &str,
+        kind: &str,
+        body: Bytes,
+    ) -> Result<http::Response<Incoming>> {
+        let mut request =
+            Request::builder().method(method).uri(format!("https://{}{path}", self.address));
         if !body.is_empty() {
             request = request.header(http::header::CONTENT_TYPE, kind);
         }
@@ -261,7 +288,13 @@ impl Client {
     ///
     /// # Errors
     /// When the connection breaks before the answer is whole. A bad status is an answer.
-    pub async fn send(&self, method: Method, path: &str, kind: &str, body: impl Into<Bytes>) -> Result<Reply> {
+    pub async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        kind: &str,
+        body: impl Into<Bytes>,
+    ) -> Result<Reply> {
         let response = self.open(method, path, kind, body.into()).await?;
         let status = response.status();
         let body = response.into_body().collect().await?.to_bytes();

@@ -38,33 +38,55 @@ pub fn binary() -> PathBuf {
     if let Ok(path) = std::env::var("TRIREME_BIN") {
         return path.into();
     }
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("tests/e2e lies two folders down");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .expect("tests/e2e lies two folders down");
     if let Some(cargo) = std::env::var_os("CARGO") {
         return BUILT.get_or_init(|| build_release(Command::new(cargo).current_dir(root))).clone();
     }
-    let target = std::env::var("CARGO_TARGET_DIR").map_or_else(|_| root.join("target"), PathBuf::from);
+    let target =
+        std::env::var("CARGO_TARGET_DIR").map_or_else(|_| root.join("target"), PathBuf::from);
     target.join("release/trireme")
 }
 
 fn build_release(cargo: &mut Command) -> PathBuf {
     // Cargo sets these for a test. Build scripts that watch them would run again, and all crates above would be compiled.
     for (name, _) in std::env::vars_os() {
-        if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_"]
+            .iter()
+            .any(|prefix| name.to_string_lossy().starts_with(prefix))
+        {
             cargo.env_remove(name);
         }
     }
-    cargo.args(["build", "--locked", "--release", "-p", "trireme", "--message-format=json-render-diagnostics"]);
+    cargo.args([
+        "build",
+        "--locked",
+        "--release",
+        "-p",
+        "trireme",
+        "--message-format=json-render-diagnostics",
+    ]);
     let output = cargo.stderr(Stdio::inherit()).output().expect("cargo runs");
     assert!(output.status.success(), "the binary under test does not compile");
 
-    let mut messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>().map_while(Result::ok);
-    messages.find_map(|message| message["executable"].as_str().map(PathBuf::from)).expect("cargo names the binary")
+    let mut messages = serde_json::Deserializer::from_slice(&output.stdout)
+        .into_iter::<Value>()
+        .map_while(Result::ok);
+    messages
+        .find_map(|message| message["executable"].as_str().map(PathBuf::from))
+        .expect("cargo names the binary")
 }
 
 /// `trireme local`, without the caller's settings that lead out of the cluster's folder.
 fn local_command(binary: &Path, dir: &Path) -> Command {
     let mut command = Command::new(binary);
-    command.args(["local", "--dir"]).arg(dir).env_remove("TRIREME_BACKUP_TO").env_remove("TRIREME_CONFIG");
+    command
+        .args(["local", "--dir"])
+        .arg(dir)
+        .env_remove("TRIREME_BACKUP_TO")
+        .env_remove("TRIREME_CONFIG");
     command
 }
 
@@ -81,7 +103,11 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Cluster::up`].
-    pub fn with_variables(masters: usize, nodes: usize, variables: &[(&str, &str)]) -> Result<Self> {
+    pub fn with_variables(
+        masters: usize,
+        nodes: usize,
+        variables: &[(&str, &str)],
+    ) -> Result<Self> {
         Self::started_by(&binary(), masters, nodes, variables)
     }
 
@@ -89,7 +115,12 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Cluster::up`].
-    pub fn started_by(binary: &Path, masters: usize, nodes: usize, variables: &[(&str, &str)]) -> Result<Self> {
+    pub fn started_by(
+        binary: &Path,
+        masters: usize,
+        nodes: usize,
+        variables: &[(&str, &str)],
+    ) -> Result<Self> {
         let start = Start { binary: Some(binary), variables };
         Self::with(masters, &[&format!("--nodes={nodes}")], start, |_, _| Ok(()))
     }
@@ -98,7 +129,11 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Cluster::up`], and those of `prepare`.
-    pub fn from(masters: usize, nodes: usize, prepare: impl FnOnce(&Path, u16) -> Result<()>) -> Result<Self> {
+    pub fn from(
+        masters: usize,
+        nodes: usize,
+        prepare: impl FnOnce(&Path, u16) -> Result<()>,
+    ) -> Result<Self> {
         Self::with(masters, &[&format!("--nodes={nodes}")], Start::default(), prepare)
     }
 
@@ -114,7 +149,11 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Cluster::up`].
-    pub fn store_with_variables(masters: usize, scheme: &str, variables: &[(&str, &str)]) -> Result<Self> {
+    pub fn store_with_variables(
+        masters: usize,
+        scheme: &str,
+        variables: &[(&str, &str)],
+    ) -> Result<Self> {
         Self::store_started_by(&binary(), masters, scheme, variables)
     }
 
@@ -122,7 +161,12 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Cluster::up`].
-    pub fn store_started_by(binary: &Path, masters: usize, scheme: &str, variables: &[(&str, &str)]) -> Result<Self> {
+    pub fn store_started_by(
+        binary: &Path,
+        masters: usize,
+        scheme: &str,
+        variables: &[(&str, &str)],
+    ) -> Result<Self> {
         let start = Start { binary: Some(binary), variables };
         Self::with(masters, &[&format!("--store-only={scheme}")], start, |_, _| Ok(()))
     }
@@ -154,7 +198,10 @@ impl Cluster {
         }
         let at = |name: &str| dir.path().join(name);
         let credentials = Credentials::read(&at("ca.crt"), &at("admin.crt"), &at("admin.key"))?;
-        let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let variables = variables
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
         Ok(Self { dir, ports, masters, credentials, variables })
     }
 
@@ -240,7 +287,12 @@ impl Cluster {
     /// When it fails, with its error output.
     pub fn ctl(&self, args: &[&str]) -> Result<String> {
         let kubeconfig = self.dir().join("kubeconfig");
-        let output = Command::new(binary()).arg("cluster").args(args).arg("--kubeconfig").arg(kubeconfig).output()?;
+        let output = Command::new(binary())
+            .arg("cluster")
+            .args(args)
+            .arg("--kubeconfig")
+            .arg(kubeconfig)
+            .output()?;
         if !output.status.success() {
             bail!("trireme cluster {args:?}: {}", String::from_utf8_lossy(&output.stderr));
         }
@@ -253,7 +305,8 @@ impl Cluster {
     /// When it has no pid file.
     pub fn pid(&self, name: &str) -> Result<i32> {
         let path = self.dir().join(name).join("pid");
-        let text = std::fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
+        let text = std::fs::read_to_string(&path)
+            .with_context(|| format!("reading {}", path.display()))?;
         Ok(text.trim().parse()?)
     }
 
@@ -278,7 +331,8 @@ impl Cluster {
     /// # Errors
     /// When it fails, with its error output.
     pub fn local(&self, args: &[&str]) -> Result<String> {
-        let variables: Vec<_> = self.variables.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        let variables: Vec<_> =
+            self.variables.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         self.local_by(&binary(), &variables, args)
     }
 
@@ -286,8 +340,16 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Cluster::local`].
-    pub fn local_by(&self, binary: &Path, variables: &[(&str, &str)], args: &[&str]) -> Result<String> {
-        let output = local_command(binary, self.dir()).args(args).envs(variables.iter().copied()).output()?;
+    pub fn local_by(
+        &self,
+        binary: &Path,
+        variables: &[(&str, &str)],
+        args: &[&str],
+    ) -> Result<String> {
+        let output = local_command(binary, self.dir())
+            .args(args)
+            .envs(variables.iter().copied())
+            .output()?;
         if !output.status.success() {
             bail!("trireme local {args:?}: {}", String::from_utf8_lossy(&output.stderr));
         }
@@ -324,7 +386,8 @@ impl Drop for Cluster {
         if std::thread::panicking() {
             // The temporary folder is deleted, so a failed test prints the ends of the logs.
             for name in self.names() {
-                let log = std::fs::read_to_string(self.dir().join(&name).join("log")).unwrap_or_default();
+                let log =
+                    std::fs::read_to_string(self.dir().join(&name).join("log")).unwrap_or_default();
                 let tail: Vec<&str> = log.lines().rev().take(40).collect();
                 eprintln!("--- {name}");
                 tail.iter().rev().for_each(|line| eprintln!("{line}"));

@@ -36,9 +36,15 @@ pub fn succeeds(command: &mut Command) -> bool {
 /// # Errors
 /// Its output, when it failed.
 pub fn run(command: &mut Command) -> Result<String, String> {
-    let output = command.stdin(Stdio::null()).output().map_err(|error| format!("{command:?}: {error}"))?;
-    let [printed, said] = [output.stdout, output.stderr].map(|part| String::from_utf8_lossy(&part).into_owned());
-    if output.status.success() { Ok(printed) } else { Err(format!("{command:?}:\n{printed}{said}")) }
+    let output =
+        command.stdin(Stdio::null()).output().map_err(|error| format!("{command:?}: {error}"))?;
+    let [printed, said] =
+        [output.stdout, output.stderr].map(|part| String::from_utf8_lossy(&part).into_owned());
+    if output.status.success() {
+        Ok(printed)
+    } else {
+        Err(format!("{command:?}:\n{printed}{said}"))
+    }
 }
 
 impl Engine {
@@ -61,25 +67,38 @@ impl Engine {
 
     /// Starts an engine in a temporary folder, so that nothing is left behind.
     fn start() -> Result<Self, String> {
-        let folder = tempfile::Builder::new().prefix("trireme-docker-").tempdir().map_err(|e| e.to_string())?;
+        let folder = tempfile::Builder::new()
+            .prefix("trireme-docker-")
+            .tempdir()
+            .map_err(|e| e.to_string())?;
         let at = |name: &str| folder.path().join(name);
         let host = format!("unix://{}", at("socket").display());
         let log = File::create(at("log")).map_err(|e| e.to_string())?;
         let mut command = Command::new("dockerd");
-        for (flag, name) in [("--data-root", "data"), ("--exec-root", "exec"), ("--pidfile", "pid")] {
+        for (flag, name) in [("--data-root", "data"), ("--exec-root", "exec"), ("--pidfile", "pid")]
+        {
             command.arg(flag).arg(at(name));
         }
-        command.args(["--host", &host, "--bridge=none"]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
+        command
+            .args(["--host", &host, "--bridge=none"])
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(log);
         let child = command.spawn().map_err(|error| format!("dockerd: {error}"))?;
         let log: PathBuf = at("log");
         let mut engine = Self { host: Some(host), started: Some((child, folder)) };
         let until = Instant::now() + START_LIMIT;
         while !succeeds(engine.command("docker").arg("info")) {
-            let ended = engine.started.as_mut().is_some_and(|(child, _)| matches!(child.try_wait(), Ok(Some(_))));
+            let ended = engine
+                .started
+                .as_mut()
+                .is_some_and(|(child, _)| matches!(child.try_wait(), Ok(Some(_))));
             if ended || Instant::now() > until {
                 let said = std::fs::read_to_string(log).unwrap_or_default();
                 let last = said.lines().last().unwrap_or_default();
-                return Err(format!("no docker engine answers, and none can be started here: {last}"));
+                return Err(format!(
+                    "no docker engine answers, and none can be started here: {last}"
+                ));
             }
             std::thread::sleep(Duration::from_millis(100));
         }

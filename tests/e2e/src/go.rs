@@ -27,8 +27,17 @@ pub fn build(module: &Path, package: &str, program: &Path) -> bool {
         skip(format_args!("go mod download: {}", String::from_utf8_lossy(&download.stderr)));
         return false;
     }
-    let built = go(module).args(["build", "-mod=readonly", "-buildvcs=false", "-o"]).arg(program).arg(package).output();
+    let built = go(module)
+        .args(["build", "-mod=readonly", "-buildvcs=false", "-o"])
+        .arg(program)
+        .arg(package)
+        .output();
     let built = built.expect("go runs");
-    assert!(built.status.success(), "{}: {}", module.display(), String::from_utf8_lossy(&built.stderr));
+    assert!(
+        built.status.success(),
+        "{}: {}",
+        module.display(),
+        String::from_utf8_lossy(&built.stderr)
+    );
     true
 }

@@ -30,7 +30,12 @@ fn parse(text: &str) -> Vec<Step> {
     for (index, line) in text.lines().enumerate() {
         if let Some(command) = line.strip_prefix("$ ").or_else(|| line.strip_prefix("~ ")) {
             let retried = line.starts_with('~');
-            steps.push(Step { line: index + 1, command: command.to_owned(), retried, expected: Vec::new() });
+            steps.push(Step {
+                line: index + 1,
+                command: command.to_owned(),
+                retried,
+                expected: Vec::new(),
+            });
         } else if let Some(step) = steps.last_mut()
             && !line.trim().is_empty()
             && !line.starts_with("# ")
@@ -51,7 +56,9 @@ fn parse(text: &str) -> Vec<Step> {
 fn matches(expected: &[String], found: &[&str]) -> bool {
     match expected.split_first() {
         None => found.is_empty(),
-        Some((any, rest)) if any == "…" => (0..=found.len()).any(|skipped| matches(rest, &found[skipped..])),
+        Some((any, rest)) if any == "…" => {
+            (0..=found.len()).any(|skipped| matches(rest, &found[skipped..]))
+        }
         Some((line, rest)) => match found.split_first() {
             Some((first, others)) => line_matches(line, first) && matches(rest, others),
             None => false,
@@ -74,13 +81,18 @@ fn line_matches(expected: &str, found: &str) -> bool {
 /// # Errors
 /// Lists every command with unexpected output.
 pub fn run(cluster: &Cluster, script: &Path) -> Result<()> {
-    let text = std::fs::read_to_string(script).with_context(|| format!("reading {}", script.display()))?;
+    let text =
+        std::fs::read_to_string(script).with_context(|| format!("reading {}", script.display()))?;
     let name = script.file_stem().unwrap_or_default().to_string_lossy().into_owned();
     let folder = cluster.dir().join("golden").join(&name);
     let bin = install_kubectl(cluster, &folder)?;
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap_or_default());
     let shell = |command: &str| {
-        let output = Command::new("sh").args(["-c", command]).current_dir(&folder).env("PATH", &path).output()?;
+        let output = Command::new("sh")
+            .args(["-c", command])
+            .current_dir(&folder)
+            .env("PATH", &path)
+            .output()?;
         let mut printed = String::from_utf8_lossy(&output.stdout).into_owned();
         printed.push_str(&String::from_utf8_lossy(&output.stderr));
         if !output.status.success() {
@@ -88,13 +100,16 @@ pub fn run(cluster: &Cluster, script: &Path) -> Result<()> {
         }
         anyhow::Ok(printed)
     };
-    shell(&format!("kubectl create namespace {name} && kubectl config set-context --current --namespace={name}"))?;
+    shell(&format!(
+        "kubectl create namespace {name} && kubectl config set-context --current --namespace={name}"
+    ))?;
     let mut failures = Vec::new();
     for step in parse(&text) {
         let begun = Instant::now();
         let printed = loop {
             let printed = shell(&step.command)?;
-            let lines: Vec<&str> = printed.lines().map(str::trim_end).filter(|line| !line.is_empty()).collect();
+            let lines: Vec<&str> =
+                printed.lines().map(str::trim_end).filter(|line| !line.is_empty()).collect();
             let fits = matches(&step.expected, &lines);
             if fits || !step.retried || begun.elapsed() > TIMEOUT {
                 break (!fits).then_some(printed);
@@ -103,7 +118,10 @@ pub fn run(cluster: &Cluster, script: &Path) -> Result<()> {
         };
         if let Some(printed) = printed {
             let expected = step.expected.join("\n");
-            failures.push(format!("{name}:{} $ {}\n{printed}\n--- instead of\n{expected}", step.line, step.command));
+            failures.push(format!(
+                "{name}:{} $ {}\n{printed}\n--- instead of\n{expected}",
+                step.line, step.command
+            ));
         }
     }
     ensure!(failures.is_empty(), "{}", failures.join("\n\n"));
@@ -117,7 +135,8 @@ fn install_kubectl(cluster: &Cluster, folder: &Path) -> Result<PathBuf> {
     std::fs::create_dir_all(&bin)?;
     let config = folder.join("kubeconfig");
     std::fs::copy(cluster.dir().join("kubeconfig"), &config)?;
-    let real = std::env::var("TRIREME_KUBECTL").map_or_else(|_| find_kubectl(), |path| Ok(path.into()))?;
+    let real =
+        std::env::var("TRIREME_KUBECTL").map_or_else(|_| find_kubectl(), |path| Ok(path.into()))?;
     let script = format!(
         "#!/bin/sh\nexec {} --kubeconfig {} --cache-dir {} \"$@\"\n",
         real.display(),
@@ -132,7 +151,10 @@ fn install_kubectl(cluster: &Cluster, folder: &Path) -> Result<PathBuf> {
 
 fn find_kubectl() -> Result<PathBuf> {
     let path = std::env::var("PATH").unwrap_or_default();
-    path.split(':').map(|folder| Path::new(folder).join("kubectl")).find(|path| path.exists()).context("no kubectl")
+    path.split(':')
+        .map(|folder| Path::new(folder).join("kubectl"))
+        .find(|path| path.exists())
+        .context("no kubectl")
 }
 
 #[cfg(test)]

@@ -30,7 +30,8 @@ impl KubeApiserver {
     /// When it exits or does not become ready.
     pub async fn start(binary: &Path, store: &[SocketAddr], flags: &[&str]) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("trireme-kube-apiserver-").tempdir()?;
-        let key = Command::new("openssl").args(["genrsa", "2048"]).output().context("running openssl")?;
+        let key =
+            Command::new("openssl").args(["genrsa", "2048"]).output().context("running openssl")?;
         ensure!(key.status.success(), "openssl: {}", String::from_utf8_lossy(&key.stderr));
         std::fs::write(dir.path().join("sa.key"), key.stdout)?;
         std::fs::write(dir.path().join("tokens"), format!("{TOKEN},admin,admin,system:masters\n"))?;
@@ -42,10 +43,17 @@ impl KubeApiserver {
             .current_dir(dir.path())
             .arg(format!("--etcd-servers={}", urls.join(",")))
             .arg(format!("--secure-port={}", ports.base()))
-            .args(["--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none"])
+            .args([
+                "--bind-address=127.0.0.1",
+                "--advertise-address=127.0.0.1",
+                "--endpoint-reconciler-type=none",
+            ])
             .arg("--service-cluster-ip-range=10.96.0.0/16")
             .arg("--service-account-issuer=https://kubernetes.default.svc.cluster.local")
-            .args(["--service-account-key-file=sa.key", "--service-account-signing-key-file=sa.key"])
+            .args([
+                "--service-account-key-file=sa.key",
+                "--service-account-signing-key-file=sa.key",
+            ])
             .args(["--authorization-mode=RBAC", "--token-auth-file=tokens", "--cert-dir=certs"])
             .args(flags);
         let process = Process::start(&mut command, &dir.path().join("log"))?;

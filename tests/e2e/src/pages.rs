@@ -7,7 +7,10 @@ use std::path::{Path, PathBuf};
 /// # Panics
 /// Never: this package lies two folders down.
 pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("tests/e2e lies two folders down")
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .expect("tests/e2e lies two folders down")
 }
 
 /// README, CONTRIBUTING, and every page of docs: paths from the tree's folder.
@@ -72,7 +75,12 @@ pub fn blocks(page: &str) -> Vec<Block> {
             Some(info) => {
                 let mut words = info.split_whitespace().map(str::to_owned);
                 let language = words.next().unwrap_or_default();
-                blocks.push(Block { line: number + 2, language, needs: words.collect(), text: String::new() });
+                blocks.push(Block {
+                    line: number + 2,
+                    language,
+                    needs: words.collect(),
+                    text: String::new(),
+                });
                 open = true;
             }
             None if open => {

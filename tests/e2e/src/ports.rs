@@ -34,9 +34,11 @@ impl Ports {
     }
 
     fn claim_from(base: u16) -> Option<Self> {
-        let name = SocketAddr::from_abstract_name(format!("trireme-e2e-ports-{base}")).expect("a short name");
+        let name = SocketAddr::from_abstract_name(format!("trireme-e2e-ports-{base}"))
+            .expect("a short name");
         let claim = UnixListener::bind_addr(&name).ok()?;
-        let are_free = (base..base + COUNT).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok());
+        let are_free =
+            (base..base + COUNT).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok());
         are_free.then_some(Self { base, _claim: claim })
     }
 

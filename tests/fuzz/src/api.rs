@@ -44,14 +44,21 @@ impl TokenKeys for Keys {
 static ROUTER: LazyLock<Router> = LazyLock::new(|| runtime::run(router()).expect("an API"));
 
 async fn router() -> Router {
-    let keys = Keys([PublicKey { id: "key".to_owned(), algorithm: Algorithm::Es256, bytes: vec![1; 64] }]);
+    let keys =
+        Keys([PublicKey { id: "key".to_owned(), algorithm: Algorithm::Es256, bytes: vec![1; 64] }]);
     let mut config = Config::new(Arc::new(TestKeyring), Arc::new(keys), String::new());
     config.now_us = || 1_000_000_000;
     config.random = || 0;
     config.access.bootstrap_tokens = true;
     let api = Api::new(Solo::new(), config);
     let deadline = Instant::now() + Duration::from_secs(60);
-    let caller = Caller { identity: admin(), manager: "fuzz".to_owned(), epoch: None, deadline, trusted: true };
+    let caller = Caller {
+        identity: admin(),
+        manager: "fuzz".to_owned(),
+        epoch: None,
+        deadline,
+        trusted: true,
+    };
     bootstrap::ensure(&api, &caller, &[]).await.expect("what every cluster has");
     let router = api.router();
     let bootstrap_token = json!({
@@ -62,11 +69,16 @@ async fn router() -> Router {
         ("default/configmaps", json!({"metadata": {"name": "a", "labels": {"app": "web"}}})),
         ("default/configmaps", json!({"metadata": {"name": "b"}})),
         ("default/serviceaccounts", json!({"metadata": {"name": "default"}})),
-        ("default/pods", json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}})),
+        (
+            "default/pods",
+            json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}}),
+        ),
         ("kube-system/secrets", bootstrap_token),
     ] {
-        let request = Request::post(format!("/api/v1/namespaces/{path}")).header("content-type", "application/json");
-        let request = request.extension(admin()).body(Body::from(object.to_string())).expect("a request");
+        let request = Request::post(format!("/api/v1/namespaces/{path}"))
+            .header("content-type", "application/json");
+        let request =
+            request.extension(admin()).body(Body::from(object.to_string())).expect("a request");
         let Ok(response) = router.clone().oneshot(request).await;
         assert_eq!(response.status(), StatusCode::CREATED, "{path}");
     }
@@ -92,6 +104,12 @@ pub(crate) fn send(request: Request<Body>) -> Option<()> {
 pub(crate) fn with_base64(input: &[u8]) -> String {
     let parts = input.split(|byte| *byte == b'`').enumerate();
     parts
-        .map(|(at, part)| if at % 2 == 1 { URL_SAFE_NO_PAD.encode(part) } else { String::from_utf8_lossy(part).into() })
+        .map(|(at, part)| {
+            if at % 2 == 1 {
+                URL_SAFE_NO_PAD.encode(part)
+            } else {
+                String::from_utf8_lossy(part).into()
+            }
+        })
         .collect()
 }

@@ -12,7 +12,9 @@ static ALLOCATOR: allocator::Limited = allocator::Limited;
 
 static TARGET: LazyLock<&Target> = LazyLock::new(|| {
     let folder = std::env::current_dir().expect("a folder");
-    ALL.iter().find(|target| folder.ends_with(target.name)).expect("the folder has the name of a target")
+    ALL.iter()
+        .find(|target| folder.ends_with(target.name))
+        .expect("the folder has the name of a target")
 });
 
 libfuzzer_sys::fuzz_target!(

@@ -12,7 +12,8 @@ const FILES: [&str; 3] = [
 /// Each document as YAML and as an object.
 pub(crate) fn all() -> impl Iterator<Item = (&'static str, Value)> {
     let documents = FILES.into_iter().flat_map(|file| file.split("\n---\n"));
-    let parsed = documents.filter_map(|text| Some((text, api_schema::parse::yaml(text.as_bytes()).ok()?.value)));
+    let parsed = documents
+        .filter_map(|text| Some((text, api_schema::parse::yaml(text.as_bytes()).ok()?.value)));
     parsed.filter(|(_, object)| kind_of(object).is_some())
 }
 

@@ -7,6 +7,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 /// `None` when the work waits for something that never comes. Tasks that it has spawned end with it.
 pub(crate) fn run<T>(work: impl Future<Output = T>) -> Option<T> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime").block_on(async { tokio::time::timeout(PATIENCE, work).await.ok() })
 }

@@ -35,11 +35,16 @@ pub(crate) fn snapshot(keys: usize) -> Snapshot {
     let commands = vec![
         Command::LeaseGrant { id: 7, ttl_s: 60 },
         object("/registry/core/secrets/default/a", TestKeyring.seal(b"", &json, splice_at)),
-        object("/registry/core/configmaps/default/a", Payload::Object { json: json.clone(), splice_at }),
+        object(
+            "/registry/core/configmaps/default/a",
+            Payload::Object { json: json.clone(), splice_at },
+        ),
         Command::EtcdTxn(Txn { then: (0..keys).map(put).collect(), ..Txn::default() }),
     ];
     let store = Solo::new();
-    runtime::run(store.propose(commands, Instant::now())).and_then(Result::ok).expect("a store that takes everything");
+    runtime::run(store.propose(commands, Instant::now()))
+        .and_then(Result::ok)
+        .expect("a store that takes everything");
     store.snapshot()
 }
 

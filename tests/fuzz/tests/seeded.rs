@@ -10,7 +10,12 @@ fn seeds_are_accepted_and_their_mutations_break_no_property() {
     for target in tests_fuzz::ALL {
         let seeds = (target.seeds)();
         for seed in &seeds {
-            assert!((target.check)(seed).is_some(), "{}: {}", target.name, String::from_utf8_lossy(seed));
+            assert!(
+                (target.check)(seed).is_some(),
+                "{}: {}",
+                target.name,
+                String::from_utf8_lossy(seed)
+            );
         }
         // Each edit puts a few bytes of the seed in the place of a few others.
         let edits = vec((any::<Index>(), 0..6_usize, any::<Index>(), 0..6_usize), 1..4);

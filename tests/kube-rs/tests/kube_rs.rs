@@ -13,7 +13,11 @@ use kube::runtime::finalizer::finalizer;
 use kube::{Api, ResourceExt};
 use tests_e2e::Cluster;
 
-#[allow(dead_code, clippy::print_stdout, reason = "its main function and what it prints are for readers")]
+#[allow(
+    dead_code,
+    clippy::print_stdout,
+    reason = "its main function and what it prints are for readers"
+)]
 #[path = "../../../docs/examples/clients/kube-rs/main.rs"]
 mod example;
 
@@ -22,9 +26,11 @@ async fn kube_rs_example_works_through_the_load_balancer() -> anyhow::Result<()>
     let _ = rustls::crypto::ring::default_provider().install_default();
     let cluster = Cluster::up(3, 0)?;
     let kubeconfig = Kubeconfig::read_from(cluster.dir().join("kubeconfig"))?;
-    let config = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+    let config =
+        kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
     let client = kube::Client::try_from(config)?;
-    tokio::time::timeout(std::time::Duration::from_secs(60), example::run(client.clone())).await??;
+    tokio::time::timeout(std::time::Duration::from_secs(60), example::run(client.clone()))
+        .await??;
     adds_and_removes_a_finalizer(Api::namespaced(client, "default")).await
 }
 
@@ -35,8 +41,11 @@ async fn adds_and_removes_a_finalizer(maps: Api<ConfigMap>) -> anyhow::Result<()
         let handle = |_| async { Ok::<_, Infallible>(Action::await_change()) };
         anyhow::Ok(finalizer(&maps, FINALIZER, maps.get("kept").await?.into(), handle).await?)
     };
-    maps.create(&Default::default(), &serde_json::from_value(serde_json::json!({"metadata": {"name": "kept"}}))?)
-        .await?;
+    maps.create(
+        &Default::default(),
+        &serde_json::from_value(serde_json::json!({"metadata": {"name": "kept"}}))?,
+    )
+    .await?;
     reconcile().await?;
     assert_eq!(maps.get("kept").await?.finalizers(), [FINALIZER]);
     maps.delete("kept", &Default::default()).await?;

@@ -69,7 +69,8 @@ mod active {
     /// When the variable names no bug: a run without the bug would prove nothing.
     pub fn of_process() -> Option<Bug> {
         *OF_PROCESS.get_or_init(|| {
-            let name = std::env::var(VARIABLE).ok().filter(|name| !name.is_empty() && name != "none")?;
+            let name =
+                std::env::var(VARIABLE).ok().filter(|name| !name.is_empty() && name != "none")?;
             Some(Bug::named(&name).unwrap_or_else(|| panic!("{VARIABLE}={name} names no bug")))
         })
     }
@@ -113,7 +114,10 @@ mod tests {
                 || finders.crate_test;
             assert!(is_found, "no test looks for {}", bug.name());
         }
-        let of_sim = ALL.iter().filter(|bug| bug.finders().model || bug.finders().managers.is_some()).count();
+        let of_sim = ALL
+            .iter()
+            .filter(|bug| bug.finders().model || bug.finders().managers.is_some())
+            .count();
         assert!(of_sim >= 24, "only {of_sim} bugs for the simulator");
     }
 

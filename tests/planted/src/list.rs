@@ -17,8 +17,14 @@ pub struct Finders {
     pub crate_test: bool,
 }
 
-const NONE: Finders =
-    Finders { model: false, real: false, script: None, managers: None, jepsen: false, crate_test: false };
+const NONE: Finders = Finders {
+    model: false,
+    real: false,
+    script: None,
+    managers: None,
+    jepsen: false,
+    crate_test: false,
+};
 const MODEL: Finders = Finders { model: true, ..NONE };
 const REAL: Finders = Finders { real: true, ..NONE };
 const SIM: Finders = Finders { model: true, real: true, ..NONE };

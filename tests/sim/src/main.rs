@@ -127,12 +127,14 @@ fn run_alone(arguments: &Arguments, seed: u64, bug: Option<Bug>) -> Result<bool>
 fn overrides(arguments: &Arguments) -> Result<PlanOverrides> {
     let mut clients = arguments.clients.as_ref().map(|_| Vec::new());
     for named in arguments.clients.iter().flatten().filter(|named| *named != "none") {
-        let (name, count) = named.split_once('=').with_context(|| format!("{named} is not NAME=COUNT"))?;
+        let (name, count) =
+            named.split_once('=').with_context(|| format!("{named} is not NAME=COUNT"))?;
         let row = workloads::ALL.iter().position(|workload| workload.name == name);
         let row = row.with_context(|| format!("there is no workload {name}"))?;
         clients.get_or_insert_with(Vec::new).push((row, count.parse()?));
     }
-    let (without, length_us, script) = (arguments.without.clone(), arguments.length_us, arguments.script.clone());
+    let (without, length_us, script) =
+        (arguments.without.clone(), arguments.length_us, arguments.script.clone());
     Ok(PlanOverrides { without, clients, length_us, script })
 }
 
@@ -154,13 +156,23 @@ fn many(arguments: &Arguments, seeds: u64, bug: Option<Bug>) -> Result<bool> {
     let until = arguments.seconds.map(|seconds| started + Duration::from_secs(seconds));
     let binary = std::env::current_exe()?;
     let kind = kind(arguments, &binary);
-    let progress = |result: &SweepResult| print(&format!("{} worlds, nothing found yet", result.worlds));
+    let progress =
+        |result: &SweepResult| print(&format!("{} worlds, nothing found yet", result.worlds));
     let first = overrides(arguments)?;
     // Numbers of faults, and a length, are of one seed's plan.
     let overrides = PlanOverrides { without: Vec::new(), length_us: None, ..first.clone() };
     let from = arguments.from;
-    let result =
-        Sweep { kind, from, seeds, until, threads, bug, overrides: &overrides, progress: Some(progress) }.run();
+    let result = Sweep {
+        kind,
+        from,
+        seeds,
+        until,
+        threads,
+        bug,
+        overrides: &overrides,
+        progress: Some(progress),
+    }
+    .run();
     let (s, totals) = (started.elapsed().as_secs_f64(), result.totals);
     print(&format!(
         "{} worlds in {s:.1} s ({:.0} a second): {} writes, {} reads, {} events watched, {:.0} s of virtual time",

@@ -18,7 +18,12 @@ pub struct PlanOverrides {
 
 impl PlanOverrides {
     /// Applies them to the parts of a plan.
-    pub fn apply(&self, faults: &mut Vec<ScheduledFault>, workloads: &mut Vec<(usize, u64)>, end_us: &mut u64) {
+    pub fn apply(
+        &self,
+        faults: &mut Vec<ScheduledFault>,
+        workloads: &mut Vec<(usize, u64)>,
+        end_us: &mut u64,
+    ) {
         let mut number = 0;
         faults.retain(|_| {
             number += 1;
@@ -41,7 +46,8 @@ impl PlanOverrides {
             arguments.extend(["--without".to_owned(), numbers.join(",")]);
         }
         if let Some(clients) = &self.clients {
-            let named: Vec<String> = if clients.is_empty() { vec!["none".to_owned()] } else { Vec::new() };
+            let named: Vec<String> =
+                if clients.is_empty() { vec!["none".to_owned()] } else { Vec::new() };
             let each = clients.iter().map(|(row, n)| format!("{}={n}", workloads::ALL[*row].name));
             let named: Vec<String> = named.into_iter().chain(each).collect();
             arguments.extend(["--clients".to_owned(), named.join(",")]);

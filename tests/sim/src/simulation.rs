@@ -91,10 +91,19 @@ pub trait SimulatedWorld {
 }
 
 /// Runs a world with these workloads until `length_us`, and lets it recover.
-pub fn simulate<W: SimulatedWorld>(mut world: W, seed: u64, workloads: &[(usize, u64)], length_us: u64) -> WorldResult {
+pub fn simulate<W: SimulatedWorld>(
+    mut world: W,
+    seed: u64,
+    workloads: &[(usize, u64)],
+    length_us: u64,
+) -> WorldResult {
     let panics_before = panic_boundary::on_this_thread();
     for (row, clients) in workloads {
-        (workloads::ALL[*row].start)(world.cluster(), &Rng::new(seed).fork(100 + *row as u64), *clients);
+        (workloads::ALL[*row].start)(
+            world.cluster(),
+            &Rng::new(seed).fork(100 + *row as u64),
+            *clients,
+        );
     }
     world.run_until(length_us);
     if !world.monitor().has_findings() {

@@ -17,7 +17,9 @@ fn model_worlds_have_no_findings() {
     assert_eq!(result.worlds, worlds);
     // Worlds in which nothing happens prove nothing.
     let totals = result.totals;
-    assert!(totals.writes > worlds * 100 && totals.reads > worlds * 50 && totals.watched > worlds * 100);
+    assert!(
+        totals.writes > worlds * 100 && totals.reads > worlds * 50 && totals.watched > worlds * 100
+    );
 }
 
 #[test]
@@ -40,7 +42,16 @@ fn seeds_that_once_failed_have_no_findings() {
     // 1798692344938: nodes kept calling a removed member after the faults, so a rollout took too long.
     // 2000000012901: proportional scaling moved a pod between ReplicaSets, beyond maxSurge.
     // 2000000041792: the checker expected proportional scaling to spare available pods.
-    for seed in [5306, 7556, 1_000_780, 1_042_838, 2_065_040, 1_798_692_344_938, 2_000_000_012_901, 2_000_000_041_792] {
+    for seed in [
+        5306,
+        7556,
+        1_000_780,
+        1_042_838,
+        2_065_040,
+        1_798_692_344_938,
+        2_000_000_012_901,
+        2_000_000_041_792,
+    ] {
         assert_eq!(sweep_model(seed, 1, 1, None).failed, None, "replay it: ./x sim {seed}");
     }
 }
@@ -62,7 +73,12 @@ fn seeds_with_managers_that_once_failed_have_no_findings() {
     for (seed, others) in [(369, &["watches"][..]), (107, &["epochs", "bank"])] {
         let overrides = with_managers(others);
         let result = WorldKind::Model.run(seed, &overrides, None, 0);
-        assert_eq!(result.findings, [], "replay it: {}", WorldKind::Model.command(seed, &overrides));
+        assert_eq!(
+            result.findings,
+            [],
+            "replay it: {}",
+            WorldKind::Model.command(seed, &overrides)
+        );
     }
 }
 
@@ -76,29 +92,54 @@ fn managers_and_nodes_do_the_same_work_in_every_run() {
         assert_eq!(first.hash, second.hash, "seed {seed}");
         assert_eq!(first.trace.hash(), second.trace.hash(), "seed {seed}, step by step");
         // Users write a few dozen objects; managers and nodes write hundreds.
-        assert!(first.totals.revision > 200, "seed {seed} came to revision {}", first.totals.revision);
+        assert!(
+            first.totals.revision > 200,
+            "seed {seed} came to revision {}",
+            first.totals.revision
+        );
     }
 }
 
 #[test]
 fn foreground_deletion_ends_whichever_member_leads() {
-    let overrides = PlanOverrides { clients: Some(vec![(row("owners"), 2)]), ..PlanOverrides::default() };
+    let overrides =
+        PlanOverrides { clients: Some(vec![(row("owners"), 2)]), ..PlanOverrides::default() };
     for seed in 1..20 {
         let result = WorldKind::Model.run(seed, &overrides, None, 0);
-        assert_eq!(result.findings, [], "replay it: {}", WorldKind::Model.command(seed, &overrides));
+        assert_eq!(
+            result.findings,
+            [],
+            "replay it: {}",
+            WorldKind::Model.command(seed, &overrides)
+        );
     }
 }
 
 #[test]
 fn each_scenario_converges_whichever_member_leads() {
-    for name in
-        ["stateful_sets", "daemon_sets", "jobs", "cron_jobs", "evictions", "quotas", "failover", "undo", "rights"]
-    {
-        let overrides =
-            PlanOverrides { clients: Some(vec![(row(name), ALL[row(name)].most)]), ..PlanOverrides::default() };
+    for name in [
+        "stateful_sets",
+        "daemon_sets",
+        "jobs",
+        "cron_jobs",
+        "evictions",
+        "quotas",
+        "failover",
+        "undo",
+        "rights",
+    ] {
+        let overrides = PlanOverrides {
+            clients: Some(vec![(row(name), ALL[row(name)].most)]),
+            ..PlanOverrides::default()
+        };
         for seed in 1..=8 {
             let result = WorldKind::Model.run(seed, &overrides, None, 0);
-            assert_eq!(result.findings, [], "replay it: {}", WorldKind::Model.command(seed, &overrides));
+            assert_eq!(
+                result.findings,
+                [],
+                "replay it: {}",
+                WorldKind::Model.command(seed, &overrides)
+            );
         }
     }
 }

@@ -32,14 +32,31 @@ const SAMPLE: &[Bug] = &[
 ];
 
 /// Sweeps with each of these bugs until it is found.
-fn find_bugs(kind: WorldKind<'_>, seeds: u64, overrides: &PlanOverrides, wanted: impl Fn(Finders) -> bool) {
+fn find_bugs(
+    kind: WorldKind<'_>,
+    seeds: u64,
+    overrides: &PlanOverrides,
+    wanted: impl Fn(Finders) -> bool,
+) {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let bugs = if std::env::var_os("TRIREME_TEST_LONG").is_some() { planted_bugs::ALL } else { SAMPLE };
+    let bugs =
+        if std::env::var_os("TRIREME_TEST_LONG").is_some() { planted_bugs::ALL } else { SAMPLE };
     let mut missed = Vec::new();
     for bug in bugs.iter().copied().filter(|bug| wanted(bug.finders())) {
-        let sweep = Sweep { kind, from: 1, seeds, until: None, threads, bug: Some(bug), overrides, progress: None };
+        let sweep = Sweep {
+            kind,
+            from: 1,
+            seeds,
+            until: None,
+            threads,
+            bug: Some(bug),
+            overrides,
+            progress: None,
+        };
         match sweep.run().failed {
-            Some((seed, property)) => println!("{:<28} after {seed:>4} worlds: {property}", bug.name()),
+            Some((seed, property)) => {
+                println!("{:<28} after {seed:>4} worlds: {property}", bug.name())
+            }
             None => missed.push(bug.name()),
         }
     }
@@ -56,20 +73,28 @@ fn real_worlds_find_their_planted_bugs() {
 fn real_worlds_with_scripts_find_their_planted_bugs() {
     let kind = WorldKind::Real(Path::new(env!("CARGO_BIN_EXE_sim")));
     for script in scripts::ALL {
-        let overrides = PlanOverrides { script: Some(script.name.to_owned()), ..PlanOverrides::default() };
-        find_bugs(kind, SCRIPT_SEEDS_MAX, &overrides, |finders| finders.script == Some(script.name));
+        let overrides =
+            PlanOverrides { script: Some(script.name.to_owned()), ..PlanOverrides::default() };
+        find_bugs(kind, SCRIPT_SEEDS_MAX, &overrides, |finders| {
+            finders.script == Some(script.name)
+        });
     }
 }
 
 #[test]
 fn model_worlds_find_their_planted_bugs() {
-    find_bugs(WorldKind::Model, MODEL_SEEDS_MAX, &PlanOverrides::default(), |finders| finders.model);
+    find_bugs(WorldKind::Model, MODEL_SEEDS_MAX, &PlanOverrides::default(), |finders| {
+        finders.model
+    });
 }
 
 #[test]
 fn worlds_with_managers_find_their_planted_bugs() {
     for (row, workload) in ALL.iter().enumerate() {
-        let overrides = PlanOverrides { clients: Some(vec![(row, workload.most)]), ..PlanOverrides::default() };
-        find_bugs(WorldKind::Model, MANAGERS_SEEDS_MAX, &overrides, |finders| finders.managers == Some(workload.name));
+        let overrides =
+            PlanOverrides { clients: Some(vec![(row, workload.most)]), ..PlanOverrides::default() };
+        find_bugs(WorldKind::Model, MANAGERS_SEEDS_MAX, &overrides, |finders| {
+            finders.managers == Some(workload.name)
+        });
     }
 }

@@ -22,10 +22,21 @@ fn real() -> WorldKind<'static> {
 fn real_worlds_have_no_findings() {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let overrides = &PlanOverrides::default();
-    let sweep =
-        Sweep { kind: real(), from: 1, seeds: WORLDS, until: None, threads, bug: None, overrides, progress: None };
+    let sweep = Sweep {
+        kind: real(),
+        from: 1,
+        seeds: WORLDS,
+        until: None,
+        threads,
+        bug: None,
+        overrides,
+        progress: None,
+    };
     let result = sweep.run();
-    println!("{} worlds, {} writes, {} reads", result.worlds, result.totals.writes, result.totals.reads);
+    println!(
+        "{} worlds, {} writes, {} reads",
+        result.worlds, result.totals.writes, result.totals.reads
+    );
     assert_eq!(result.failed, None, "replay it: ./x sim --shipped SEED");
     // Worlds in which nothing happens prove nothing.
     let (worlds, totals) = (result.worlds, result.totals);
@@ -59,18 +70,30 @@ fn real_worlds_fail_over_in_time_on_a_lan() {
 
 #[test]
 fn real_worlds_make_progress_under_lasting_conditions() {
-    let overrides = &PlanOverrides { script: Some("lasting".to_owned()), ..PlanOverrides::default() };
+    let overrides =
+        &PlanOverrides { script: Some("lasting".to_owned()), ..PlanOverrides::default() };
     for seed in 1..=LASTING {
         let findings = real().run(seed, overrides, None, 0).findings;
-        assert!(findings.is_empty(), "replay it: ./x sim --shipped --script lasting {seed}\n{findings:?}");
+        assert!(
+            findings.is_empty(),
+            "replay it: ./x sim --shipped --script lasting {seed}\n{findings:?}"
+        );
     }
 }
 
 fn survive(script: &str) {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let overrides = &PlanOverrides { script: Some(script.to_owned()), ..PlanOverrides::default() };
-    let sweep =
-        Sweep { kind: real(), from: 1, seeds: SCRIPTED, until: None, threads, bug: None, overrides, progress: None };
+    let sweep = Sweep {
+        kind: real(),
+        from: 1,
+        seeds: SCRIPTED,
+        until: None,
+        threads,
+        bug: None,
+        overrides,
+        progress: None,
+    };
     let result = sweep.run();
     println!("{} worlds, {} writes", result.worlds, result.totals.writes);
     assert_eq!(result.failed, None, "replay it: ./x sim --shipped --script {script} SEED");

@@ -18,11 +18,18 @@ pub fn skip(reason: impl Display) {
     let reason = reason.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
     let test = test_name();
     // Not `eprintln!`, which the harness captures.
-    std::io::stderr().write_all(format!("SKIPPED: {test}: {reason}\n").as_bytes()).expect("standard error is open");
+    std::io::stderr()
+        .write_all(format!("SKIPPED: {test}: {reason}\n").as_bytes())
+        .expect("standard error is open");
     if let Some(path) = std::env::var_os("TRIREME_TEST_RESULTS") {
-        let mut file = OpenOptions::new().append(true).create(true).open(path).expect("the file of results opens");
+        let mut file = OpenOptions::new()
+            .append(true)
+            .create(true)
+            .open(path)
+            .expect("the file of results opens");
         // One write, so that lines of parallel tests do not mix.
-        file.write_all(format!("skipped\t{test}\t{reason}\n").as_bytes()).expect("the skip is recorded");
+        file.write_all(format!("skipped\t{test}\t{reason}\n").as_bytes())
+            .expect("the skip is recorded");
     }
 }
 
@@ -36,9 +43,12 @@ pub fn lacks(programs: &[&str]) -> bool {
 
 /// The first program of this name on `PATH`.
 pub fn find(program: &str) -> Option<PathBuf> {
-    let is_program =
-        |path: &PathBuf| path.metadata().is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0);
-    std::env::split_paths(&std::env::var_os("PATH")?).map(|folder| folder.join(program)).find(is_program)
+    let is_program = |path: &PathBuf| {
+        path.metadata().is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
+    };
+    std::env::split_paths(&std::env::var_os("PATH")?)
+        .map(|folder| folder.join(program))
+        .find(is_program)
 }
 
 /// The program's name, and the test's, after which the harness names its thread.
@@ -73,11 +83,21 @@ pub fn is_in_namespace() -> bool {
         skip("a network namespace needs root and iproute2");
         return false;
     }
-    let (program, thread) = (std::env::current_exe().expect("this program"), std::thread::current());
+    let (program, thread) =
+        (std::env::current_exe().expect("this program"), std::thread::current());
     let test = thread.name().expect("the harness names a test's thread");
-    let output = unshare().arg(program).args(["--exact", test]).env(INSIDE, "1").output().expect("unshare runs");
+    let output = unshare()
+        .arg(program)
+        .args(["--exact", test])
+        .env(INSIDE, "1")
+        .output()
+        .expect("unshare runs");
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     // Indented, so that its counts are not taken for those of this run.
-    assert!(output.status.success() && said.contains(" 1 passed;"), "{}", said.replace('\n', "\n  | "));
+    assert!(
+        output.status.success() && said.contains(" 1 passed;"),
+        "{}",
+        said.replace('\n', "\n  | ")
+    );
     false
 }

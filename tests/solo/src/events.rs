@@ -17,6 +17,7 @@ pub fn event(key: &str, value: impl Into<Bytes>, revision: Revision, deleted: bo
         lease: 0,
         previous: None,
     };
-    let entry = Entry::from_record(RevisionKey { revision, sub: 0 }, &record, &TestKeyring).expect("nothing is sealed");
+    let entry = Entry::from_record(RevisionKey { revision, sub: 0 }, &record, &TestKeyring)
+        .expect("nothing is sealed");
     Event { revision, entry: Arc::new(entry), previous: None, deleted }
 }

@@ -6,7 +6,8 @@ use std::time::Instant;
 
 use raft_state::object_history::HistoryTable;
 use raft_state::store::{
-    BoxFuture, Cursor, LeaseTime, ProposeError, ReadError, ReadLevel, Store, StoreStatus, WatchError,
+    BoxFuture, Cursor, LeaseTime, ProposeError, ReadError, ReadLevel, Store, StoreStatus,
+    WatchError,
 };
 use raft_state::{Action, Command, Expect, ObjectCommand, Outcome, Payload, Revision, Snapshot};
 use tokio::sync::watch;
@@ -52,17 +53,25 @@ impl FollowerStore {
 
     /// Writes another value to the command's key first, as a competing client would.
     async fn compete(&self, command: &Command) {
-        let Command::Object(ObjectCommand { key, expect: Expect::At(_), action: Action::Put(payload), .. }) = command
+        let Command::Object(ObjectCommand {
+            key,
+            expect: Expect::At(_),
+            action: Action::Put(payload),
+            ..
+        }) = command
         else {
             return;
         };
-        let left = self.competing_writes.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
+        let left = self
+            .competing_writes
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
         if let (Ok(left), Payload::Object { json, splice_at }) = (left, payload) {
             // Of the same length, so that the revision is still spliced in at the right offset.
             let other = String::from_utf8_lossy(json).replace("after", &format!("{left:05}"));
             let payload = Payload::Object { json: other.into(), splice_at: *splice_at };
             let action = Action::Put(payload);
-            let faster = ObjectCommand { key: key.clone(), epoch: None, expect: Expect::Any, action };
+            let faster =
+                ObjectCommand { key: key.clone(), epoch: None, expect: Expect::Any, action };
             let done = self.store.propose(vec![Command::Object(faster)], Instant::now()).await;
             assert!(matches!(done.as_deref(), Ok([Outcome::Done { .. }])), "{done:?}");
         }
@@ -70,7 +79,11 @@ impl FollowerStore {
 }
 
 impl Store for FollowerStore {
-    fn propose(&self, commands: Vec<Command>, deadline: Instant) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
+    fn propose(
+        &self,
+        commands: Vec<Command>,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
         Box::pin(async move {
             drop(self.gate.lock().await);
             for command in &commands {
@@ -82,7 +95,11 @@ impl Store for FollowerStore {
         })
     }
 
-    fn read(&self, level: ReadLevel, deadline: Instant) -> BoxFuture<'_, Result<Snapshot, ReadError>> {
+    fn read(
+        &self,
+        level: ReadLevel,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Snapshot, ReadError>> {
         if matches!(level, ReadLevel::Linearizable) {
             self.linearizable_reads.fetch_add(1, Ordering::SeqCst);
             if self.is_cut_off.load(Ordering::SeqCst) {

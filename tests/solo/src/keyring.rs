@@ -7,11 +7,22 @@ use raft_state::{Keyring, Payload};
 pub struct TestKeyring;
 
 impl Keyring for TestKeyring {
-    fn open(&self, _key: &[u8], _key_id: u32, _nonce: &[u8; 12], ciphertext: &[u8]) -> Option<Bytes> {
+    fn open(
+        &self,
+        _key: &[u8],
+        _key_id: u32,
+        _nonce: &[u8; 12],
+        ciphertext: &[u8],
+    ) -> Option<Bytes> {
         Some(ciphertext.iter().map(|b| !b).collect())
     }
 
     fn seal(&self, _key: &[u8], json: &[u8], splice_at: u32) -> Payload {
-        Payload::Sealed { key_id: 1, nonce: [0; 12], ciphertext: json.iter().map(|b| !b).collect(), splice_at }
+        Payload::Sealed {
+            key_id: 1,
+            nonce: [0; 12],
+            ciphertext: json.iter().map(|b| !b).collect(),
+            splice_at,
+        }
     }
 }

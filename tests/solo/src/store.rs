@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use raft_state::history::{ChangePage, History, StoredChange, StoredVersion, walk_back};
 use raft_state::object_history::{HistoryTable, Rows};
 use raft_state::store::{
-    BoxFuture, Cursor, LeaseTime, PastRead, PastState, ProposeError, ReadError, ReadLevel, Store, StoreStatus,
-    WatchError,
+    BoxFuture, Cursor, LeaseTime, PastRead, PastState, ProposeError, ReadError, ReadLevel, Store,
+    StoreStatus, WatchError,
 };
 use raft_state::{
-    Command, CommandId, Keyring, Outcome, Revision, RevisionKey, SequencedCommand, Snapshot, State, StateDelta,
-    VersionRecord, WatchCache,
+    Command, CommandId, Keyring, Outcome, Revision, RevisionKey, SequencedCommand, Snapshot, State,
+    StateDelta, VersionRecord, WatchCache,
 };
 use tokio::sync::watch;
 
@@ -46,7 +46,11 @@ impl HistoryTable for Versions {
 }
 
 impl History for Versions {
-    fn versions_at(&self, later: Vec<RevisionKey>, revision: Revision) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
+    fn versions_at(
+        &self,
+        later: Vec<RevisionKey>,
+        revision: Revision,
+    ) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
         let versions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         Box::pin(std::future::ready(walk_back(&later, revision, |at| versions.get(&at).cloned())))
     }
@@ -55,11 +59,14 @@ impl History for Versions {
         let versions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut stored = versions.range(first..).peekable();
         let mut changes: Vec<StoredChange> = Vec::new();
-        let is_large = |revision| versions.contains_key(&RevisionKey { revision, sub: PART_CHANGES });
+        let is_large =
+            |revision| versions.contains_key(&RevisionKey { revision, sub: PART_CHANGES });
         while let Some((at, record)) = stored.next_if(|(at, _)| match changes.last() {
             None => true,
             Some(last) if last.at.revision == at.revision => !at.sub.is_multiple_of(PART_CHANGES),
-            Some(last) => changes.len() <= max && !is_large(last.at.revision) && !is_large(at.revision),
+            Some(last) => {
+                changes.len() <= max && !is_large(last.at.revision) && !is_large(at.revision)
+            }
         }) {
             let previous = record.previous.and_then(|previous| versions.get(&previous).cloned());
             changes.push(StoredChange { at: *at, record: record.clone(), previous });
@@ -99,7 +106,12 @@ impl Solo {
             revision: state.snapshot().revision(),
             ..StoreStatus::default()
         };
-        Arc::new(Self { state: Mutex::new((state, 0)), versions, watch_cache, status: watch::Sender::new(status) })
+        Arc::new(Self {
+            state: Mutex::new((state, 0)),
+            versions,
+            watch_cache,
+            status: watch::Sender::new(status),
+        })
     }
 
     /// Drops old events from memory, as a member does periodically.
@@ -124,7 +136,11 @@ impl Solo {
             .into_iter()
             .map(|command| {
                 *sequence += 1;
-                SequencedCommand { id: CommandId { boot: 1, sequence: *sequence }, low_water: *sequence - 1, command }
+                SequencedCommand {
+                    id: CommandId { boot: 1, sequence: *sequence },
+                    low_water: *sequence - 1,
+                    command,
+                }
             })
             .collect();
         let mut applied = state.apply(&stamped);
@@ -146,11 +162,19 @@ impl Solo {
 }
 
 impl Store for Solo {
-    fn propose(&self, commands: Vec<Command>, _deadline: Instant) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
+    fn propose(
+        &self,
+        commands: Vec<Command>,
+        _deadline: Instant,
+    ) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
         Box::pin(async move { Ok(self.apply(commands, false)) })
     }
 
-    fn read(&self, level: ReadLevel, deadline: Instant) -> BoxFuture<'_, Result<Snapshot, ReadError>> {
+    fn read(
+        &self,
+        level: ReadLevel,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Snapshot, ReadError>> {
         Box::pin(async move {
             let wanted = match level {
                 ReadLevel::Linearizable => return Ok(self.watch_cache.snapshot()),
@@ -159,7 +183,9 @@ impl Store for Solo {
             let mut revision = self.watch_cache.revision();
             // There is no timer here: only a deadline that has already passed is reported.
             if *revision.borrow_and_update() < wanted && deadline <= Instant::now() {
-                return Err(ReadError::DeadlineExceeded { current: self.watch_cache.snapshot().revision() });
+                return Err(ReadError::DeadlineExceeded {
+                    current: self.watch_cache.snapshot().revision(),
+                });
             }
             if revision.wait_for(|reached| *reached >= wanted).await.is_err() {
                 return Err(ReadError::Stopping("the store is closed".to_owned()));
@@ -171,7 +197,11 @@ impl Store for Solo {
         })
     }
 
-    fn read_past(&self, read: PastRead, deadline: Instant) -> BoxFuture<'_, Result<PastState, ReadError>> {
+    fn read_past(
+        &self,
+        read: PastRead,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<PastState, ReadError>> {
         Box::pin(async move {
             self.read(ReadLevel::AtLeast(read.revision), deadline).await?;
             self.watch_cache.read_past(&read).await
@@ -222,6 +252,10 @@ impl Store for Solo {
     }
 
     fn expire_history(&self, through: Revision, time_ms: i64) {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).0.expire_history(through, time_ms);
+        self.state
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .0
+            .expire_history(through, time_ms);
     }
 }

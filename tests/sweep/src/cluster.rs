@@ -34,7 +34,8 @@ const STEP_TIME: Duration = Duration::from_millis(100);
 /// Half a minute of steps: a node without heartbeats is still ready.
 const STEPS_MAX: usize = 300;
 /// The messages of the 500s that kube-apiserver gives too (docs/reference/limits.md).
-const KUBERNETES_500S: [&str; 2] = ["failed to create typed patch object", "resourceVersion should not be set"];
+const KUBERNETES_500S: [&str; 2] =
+    ["failed to create typed patch object", "resourceVersion should not be set"];
 
 thread_local! {
     /// The panics of this thread while it has a cluster, contained or not.
@@ -51,7 +52,9 @@ pub(crate) fn record_panics() {
         std::panic::set_hook(Box::new(move |panic| match panic.location() {
             Some(place) if !place.file().contains("tests/sweep") => {
                 let message = panic.payload_as_str().unwrap_or_default();
-                PANICS.with_borrow_mut(|panics| panics.push(format!("panic at {place}: {message:.80}")));
+                PANICS.with_borrow_mut(|panics| {
+                    panics.push(format!("panic at {place}: {message:.80}"))
+                });
             }
             _ => print(panic),
         }));
@@ -136,14 +139,18 @@ pub(crate) struct Answer {
 impl Cluster {
     /// With the fixtures. It dials nothing.
     pub(crate) fn new() -> Self {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
         let (runtime, stop) = (runtime.expect("a runtime"), watch::Sender::new(false));
         let store: Arc<dyn Store> = Solo::new();
-        let key = PublicKey { id: "sweep".to_owned(), algorithm: Algorithm::Es256, bytes: vec![1; 64] };
+        let key =
+            PublicKey { id: "sweep".to_owned(), algorithm: Algorithm::Es256, bytes: vec![1; 64] };
         let config = Config::new(Arc::new(TestKeyring), Arc::new(OpenTokens([key])), String::new());
         // Deadlines are of the real clock, and virtual time runs ahead of that.
-        let api =
-            Api::new(store.clone(), Config { now_us, random, request_timeout: Duration::from_secs(600), ..config });
+        let api = Api::new(
+            store.clone(),
+            Config { now_us, random, request_timeout: Duration::from_secs(600), ..config },
+        );
         let router = api.clone().router();
         let options = Options {
             api,
@@ -159,8 +166,16 @@ impl Cluster {
         let metrics = options.metrics.clone();
         runtime.spawn(server_manager::run(options, stop.subscribe()));
         let started = runtime.block_on(async { tokio::time::Instant::now() });
-        let mut cluster =
-            Self { runtime, router, store, metrics, started, etcd: OnceCell::new(), findings: Vec::new(), _stop: stop };
+        let mut cluster = Self {
+            runtime,
+            router,
+            store,
+            metrics,
+            started,
+            etcd: OnceCell::new(),
+            findings: Vec::new(),
+            _stop: stop,
+        };
         DRAWS.set(0);
         for fixture in seeds::fixtures() {
             cluster.create(&seeds::collection_of(&fixture), &fixture);
@@ -178,15 +193,24 @@ impl Cluster {
     pub(crate) fn create(&mut self, collection: &str, object: &Value) {
         let answer = self.send("POST", collection, &[("content-type", JSON)], object.to_string());
         if answer.code != 201 {
-            self.findings.push(format!("a seed is refused: {:.400}", String::from_utf8_lossy(&answer.body)));
+            self.findings
+                .push(format!("a seed is refused: {:.400}", String::from_utf8_lossy(&answer.body)));
         }
     }
 
     /// Sends a merge patch that is valid.
     pub(crate) fn patch(&mut self, path: &str, patch: &Value) {
-        let answer = self.send("PATCH", path, &[("content-type", "application/merge-patch+json")], patch.to_string());
+        let answer = self.send(
+            "PATCH",
+            path,
+            &[("content-type", "application/merge-patch+json")],
+            patch.to_string(),
+        );
         if answer.code != 200 {
-            self.findings.push(format!("a patch is refused: {:.400}", String::from_utf8_lossy(&answer.body)));
+            self.findings.push(format!(
+                "a patch is refused: {:.400}",
+                String::from_utf8_lossy(&answer.body)
+            ));
         }
     }
 
@@ -194,25 +218,38 @@ impl Cluster {
     pub(crate) fn delete(&mut self, path: &str) {
         let answer = self.send("DELETE", &format!("{path}?gracePeriodSeconds=0"), &[], "");
         if answer.code >= 300 {
-            self.findings.push(format!("a deletion is refused: {:.400}", String::from_utf8_lossy(&answer.body)));
+            self.findings.push(format!(
+                "a deletion is refused: {:.400}",
+                String::from_utf8_lossy(&answer.body)
+            ));
         }
     }
 
     /// Opens a watch, and reads it as long as the cluster lives.
     pub(crate) fn watch(&mut self, collection: &str) {
         let separator = if collection.contains('?') { '&' } else { '?' };
-        let request = Request::get(format!("{collection}{separator}watch=1")).extension(administrator());
+        let request =
+            Request::get(format!("{collection}{separator}watch=1")).extension(administrator());
         let request = request.body(Body::empty()).expect("a request");
         match self.block_on(self.router.clone().oneshot(request)) {
-            Some(Ok(response)) if response.status() == 200 => drop(self.runtime.spawn(response.into_body().collect())),
+            Some(Ok(response)) if response.status() == 200 => {
+                drop(self.runtime.spawn(response.into_body().collect()))
+            }
             _ => self.findings.push("a watch is refused".to_owned()),
         }
     }
 
     /// Sends a request as an administrator, and reads its answer: of a stream, what comes within a moment.
-    pub(crate) fn send(&mut self, method: &str, url: &str, headers: &[(&str, &str)], body: impl Into<Body>) -> Answer {
+    pub(crate) fn send(
+        &mut self,
+        method: &str,
+        url: &str,
+        headers: &[(&str, &str)],
+        body: impl Into<Body>,
+    ) -> Answer {
         let header = |request: http::request::Builder, (name, value): &(&str, &str)| {
-            request.header(*name, HeaderValue::from_bytes(value.as_bytes()).expect("a header's value"))
+            request
+                .header(*name, HeaderValue::from_bytes(value.as_bytes()).expect("a header's value"))
         };
         let request = headers.iter().fold(Request::builder().method(method).uri(url), header);
         let mut request = request.body(body.into()).expect("a request");
@@ -222,10 +259,12 @@ impl Cluster {
         let started = ThreadTime::now();
         let answered = self.block_on(async {
             // The store of one process waits for a revision without a limit.
-            let Ok(Ok(response)) = timeout(STEP_TIME, self.router.clone().oneshot(request)).await else {
+            let Ok(Ok(response)) = timeout(STEP_TIME, self.router.clone().oneshot(request)).await
+            else {
                 return (504, Vec::new());
             };
-            let (code, mut body, mut bytes) = (response.status().as_u16(), response.into_body(), Vec::new());
+            let (code, mut body, mut bytes) =
+                (response.status().as_u16(), response.into_body(), Vec::new());
             while let Ok(Some(Ok(frame))) = timeout(Duration::from_millis(1), body.frame()).await {
                 bytes.extend(frame.into_data().unwrap_or_default());
             }
@@ -251,16 +290,19 @@ impl Cluster {
         let status: Value = api_json::from_slice(&answer.body).unwrap_or_default();
         let message = text(&status, "message");
         // An error of merging is no Status in kube-apiserver, and so has no reason.
-        let is_merge = headers.iter().any(|(_, value)| value.contains("strategic") || value.contains("apply-patch"));
-        let is_kubernetes =
-            KUBERNETES_500S.iter().any(|known| message.contains(known)) || (is_merge && status["reason"].is_null());
+        let is_merge = headers
+            .iter()
+            .any(|(_, value)| value.contains("strategic") || value.contains("apply-patch"));
+        let is_kubernetes = KUBERNETES_500S.iter().any(|known| message.contains(known))
+            || (is_merge && status["reason"].is_null());
         if !is_kubernetes {
             self.findings.push(format!("500: {message:.100}"));
         }
     }
 
     fn list(&mut self, path: &str) -> Vec<Value> {
-        let list: Value = api_json::from_slice(&self.send("GET", path, &[], "").body).unwrap_or_default();
+        let list: Value =
+            api_json::from_slice(&self.send("GET", path, &[], "").body).unwrap_or_default();
         items(&list, "items").to_vec()
     }
 
@@ -290,8 +332,11 @@ impl Cluster {
         self.pass();
         let node = self.list("/api/v1/nodes").into_iter().next().unwrap_or_default();
         for pod in self.list("/api/v1/pods?fieldSelector=spec.nodeName%3Dn1") {
-            let Some(status) = self.block_on(async { node::run_pod(&pod, &node, now_us()) }) else { continue };
-            let [namespace, name] = ["namespace", "name"].map(|field| text(&pod["metadata"], field));
+            let Some(status) = self.block_on(async { node::run_pod(&pod, &node, now_us()) }) else {
+                continue;
+            };
+            let [namespace, name] =
+                ["namespace", "name"].map(|field| text(&pod["metadata"], field));
             let path = format!("/api/v1/namespaces/{namespace}/pods/{name}/status");
             let patch = json!({"status": status}).to_string();
             self.send("PATCH", &path, &[("content-type", "application/merge-patch+json")], patch);

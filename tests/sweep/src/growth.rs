@@ -42,14 +42,23 @@ fn numbered(field: &str, value: &Value, number: usize) -> Value {
         "conditionType",
     ];
     match value {
-        Value::String(text) if text.starts_with("192.0.2.") => {
-            format!("10.1.{}.{}{}", number / 256, number % 256, if text.contains('/') { "/32" } else { "" }).into()
-        }
+        Value::String(text) if text.starts_with("192.0.2.") => format!(
+            "10.1.{}.{}{}",
+            number / 256,
+            number % 256,
+            if text.contains('/') { "/32" } else { "" }
+        )
+        .into(),
         Value::String(text) if NAMES.contains(&field) => format!("{text}{number}").into(),
-        Value::Number(_) if field.is_empty() || field.to_lowercase().ends_with("port") => (number + 1).into(),
-        Value::Object(fields) if field.is_empty() => {
-            Value::Object(fields.iter().map(|(name, value)| (name.clone(), numbered(name, value, number))).collect())
+        Value::Number(_) if field.is_empty() || field.to_lowercase().ends_with("port") => {
+            (number + 1).into()
         }
+        Value::Object(fields) if field.is_empty() => Value::Object(
+            fields
+                .iter()
+                .map(|(name, value)| (name.clone(), numbered(name, value, number)))
+                .collect(),
+        ),
         other => other.clone(),
     }
 }
@@ -58,7 +67,11 @@ fn numbered(field: &str, value: &Value, number: usize) -> Value {
 pub(crate) fn model(place: &Place, present: &Value) -> Option<Value> {
     let first = present.as_array().and_then(|items| items.first());
     let first = first.or_else(|| {
-        present.as_object().filter(|_| !matches!(place.ty, Type::Struct(_) | Type::Either(..)))?.values().next()
+        present
+            .as_object()
+            .filter(|_| !matches!(place.ty, Type::Struct(_) | Type::Either(..)))?
+            .values()
+            .next()
     });
     first.cloned().or_else(|| match &place.ty {
         Type::List(item) | Type::Map(item) if place.has_parent => Some(match **item {
@@ -70,18 +83,30 @@ pub(crate) fn model(place: &Place, present: &Value) -> Option<Value> {
     })
 }
 
-pub(crate) fn grown(place: &Place, body: &Value, model: &Value, items: Items, count: usize) -> Value {
+pub(crate) fn grown(
+    place: &Place,
+    body: &Value,
+    model: &Value,
+    items: Items,
+    count: usize,
+) -> Value {
     let item = |number| match items {
         Items::Distinct => numbered("", model, number),
         Items::Equal => model.clone(),
     };
     let is_map = matches!(place.ty, Type::Map(_)) || place.get(body).is_object();
-    let entries = || (0..count).map(|number| (format!("a.io/k{number}"), model.clone())).collect::<Map>();
+    let entries =
+        || (0..count).map(|number| (format!("a.io/k{number}"), model.clone())).collect::<Map>();
     place.with(body, if is_map { Value::Object(entries()) } else { (0..count).map(item).collect() })
 }
 
 /// The processor time of a request, and of what follows from it; whether it was accepted; other findings.
-fn cost(seed: &Seed, verb: Verb, place: &Place, body: &Value) -> ([Duration; 2], bool, Vec<String>) {
+fn cost(
+    seed: &Seed,
+    verb: Verb,
+    place: &Place,
+    body: &Value,
+) -> ([Duration; 2], bool, Vec<String>) {
     let mut cluster = seed.cluster(verb);
     let answer = seed.send(&mut cluster, verb, place, body, "");
     let (mut request, is_accepted) = (answer.cost, answer.code < 300);
@@ -107,20 +132,24 @@ pub(crate) fn run(seed: &Seed, sample: &Sample, report: &mut Report) {
                 continue;
             }
             let verb = sample.choose(&case, seed.verbs(place));
-            let [small, large] = [count / 10, count].map(|count| grown(place, &seed.body, &model, items, count));
+            let [small, large] =
+                [count / 10, count].map(|count| grown(place, &seed.body, &model, items, count));
             let measure = || {
                 let ((little, was_accepted, _), (much, is_accepted, mut findings)) =
                     (cost(seed, verb, place, &small), cost(seed, verb, place, &large));
                 for (index, what) in ["the request", "the cluster's work"].into_iter().enumerate() {
-                    if much[index] > NEGLIGIBLE.max(little[index] * RATIO_MAX) && (index == 0 || was_accepted) {
+                    if much[index] > NEGLIGIBLE.max(little[index] * RATIO_MAX)
+                        && (index == 0 || was_accepted)
+                    {
                         findings.push(format!("{what} grows faster than {}", last_fields(place)));
                     }
                 }
                 (is_accepted, findings, much)
             };
             // A time is a finding only when it comes twice.
-            let (is_accepted, findings, much) =
-                Some(measure()).filter(|(_, findings, _)| findings.is_empty()).unwrap_or_else(measure);
+            let (is_accepted, findings, much) = Some(measure())
+                .filter(|(_, findings, _)| findings.is_empty())
+                .unwrap_or_else(measure);
             report.add(&format!("{case} by {verb:?}: {much:.2?}"), is_accepted, findings);
         }
     }
@@ -129,6 +158,7 @@ pub(crate) fn run(seed: &Seed, sample: &Sample, report: &mut Report) {
 /// The end of a place's path, which is the same in all kinds that have a pod's spec.
 fn last_fields(place: &Place) -> String {
     let pattern = place.pattern();
-    let names: Vec<&str> = pattern.split('/').filter(|step| step.parse::<usize>().is_err()).collect();
+    let names: Vec<&str> =
+        pattern.split('/').filter(|step| step.parse::<usize>().is_err()).collect();
     names[names.len().saturating_sub(2)..].join(".")
 }

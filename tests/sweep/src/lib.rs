@@ -75,9 +75,14 @@ pub fn run(part: &str, sample: &Sample) -> Report {
     std::thread::scope(|scope| {
         // The stack of a master's threads, so that recursion which is too deep there shows here.
         let stack_bytes = 2 << 20;
-        let start =
-            |_| std::thread::Builder::new().stack_size(stack_bytes).spawn_scoped(scope, work).expect("a thread");
-        let threads: Vec<_> = (0..std::thread::available_parallelism().map_or(1, usize::from)).map(start).collect();
+        let start = |_| {
+            std::thread::Builder::new()
+                .stack_size(stack_bytes)
+                .spawn_scoped(scope, work)
+                .expect("a thread")
+        };
+        let threads: Vec<_> =
+            (0..std::thread::available_parallelism().map_or(1, usize::from)).map(start).collect();
         threads
             .into_iter()
             .map(|thread| thread.join().expect("the sweep itself works"))

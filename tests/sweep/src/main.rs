@@ -42,7 +42,9 @@ fn main() -> ExitCode {
     }
 
     let (sample, mut is_clean) = (Sample { seed, one_in, only }, true);
-    for part in PARTS.into_iter().filter(|part| parts.is_empty() || parts.iter().any(|asked| asked == part)) {
+    for part in
+        PARTS.into_iter().filter(|part| parts.is_empty() || parts.iter().any(|asked| asked == part))
+    {
         let report = tests_sweep::run(part, &sample);
         println!("{part}: {report}");
         is_clean &= report.is_clean();

@@ -31,7 +31,12 @@ pub(crate) fn run_pod(pod: &Value, node: &Value, now_us: i64) -> Value {
                 Action::Mount => observed.mounted = true,
                 Action::RunSandbox { attempt } => {
                     let ips = vec!["10.244.0.2".to_owned()];
-                    observed.sandboxes.push(Sandbox { id: "s".to_owned(), attempt, ready: true, ips });
+                    observed.sandboxes.push(Sandbox {
+                        id: "s".to_owned(),
+                        attempt,
+                        ready: true,
+                        ips,
+                    });
                 }
                 Action::Start { name, attempt, .. } if containers::named(pod, &name).is_some() => {
                     let (id, sandbox_id) = (name.clone(), "s".to_owned());

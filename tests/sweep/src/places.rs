@@ -21,7 +21,12 @@ pub(crate) struct Place {
 
 /// The places of an object. Without a schema they are the fields that it has.
 pub(crate) fn of(schema: Option<Schema<'_>>, object: &Value) -> Vec<Place> {
-    let mut walk = Walk { definitions: Definitions::builtin(), steps: Vec::new(), open: Vec::new(), found: Vec::new() };
+    let mut walk = Walk {
+        definitions: Definitions::builtin(),
+        steps: Vec::new(),
+        open: Vec::new(),
+        found: Vec::new(),
+    };
     match schema {
         Some(schema) => {
             for field in schema.root.fields() {
@@ -45,26 +50,44 @@ impl Walk<'_> {
     fn step(&mut self, step: Step, ty: &Type, parent: &Value) {
         let value = step.of(parent);
         self.steps.push(step);
-        self.found.push(Place { steps: self.steps.clone(), ty: ty.clone(), has_parent: !parent.is_null() });
+        self.found.push(Place {
+            steps: self.steps.clone(),
+            ty: ty.clone(),
+            has_parent: !parent.is_null(),
+        });
         self.below(ty, value);
         self.steps.pop();
     }
 
     fn below(&mut self, ty: &Type, value: &Value) {
-        let keys = || value.as_object().into_iter().flat_map(Map::keys).map(|key| Step::Field(key.to_string()));
+        let keys = || {
+            value
+                .as_object()
+                .into_iter()
+                .flat_map(Map::keys)
+                .map(|key| Step::Field(key.to_string()))
+        };
         let count = value.as_array().map_or(0, Vec::len);
         match ty {
-            Type::Struct(index) | Type::Either(index, _) if !value.is_null() || !self.open.contains(index) => {
+            Type::Struct(index) | Type::Either(index, _)
+                if !value.is_null() || !self.open.contains(index) =>
+            {
                 self.open.push(*index);
                 for field in self.definitions.at(*index).fields() {
                     self.step(Step::Field(field.name().to_owned()), &field.ty, value);
                 }
                 self.open.pop();
             }
-            Type::List(item) => (0..count.max(1)).for_each(|index| self.step(Step::Item(index), item, value)),
-            Type::Map(entry) if keys().next().is_none() => self.step(Step::Field("cpu".to_owned()), entry, value),
+            Type::List(item) => {
+                (0..count.max(1)).for_each(|index| self.step(Step::Item(index), item, value))
+            }
+            Type::Map(entry) if keys().next().is_none() => {
+                self.step(Step::Field("cpu".to_owned()), entry, value)
+            }
             Type::Map(entry) => keys().for_each(|key| self.step(key, entry, value)),
-            Type::Any => keys().chain((0..count).map(Step::Item)).for_each(|step| self.step(step, ty, value)),
+            Type::Any => {
+                keys().chain((0..count).map(Step::Item)).for_each(|step| self.step(step, ty, value))
+            }
             _ => {}
         }
     }

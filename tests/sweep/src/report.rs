@@ -40,7 +40,13 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} cases, {} accepted, {} findings", self.cases, self.accepted, self.findings.len())?;
+        write!(
+            out,
+            "{} cases, {} accepted, {} findings",
+            self.cases,
+            self.accepted,
+            self.findings.len()
+        )?;
         for (finding, cases) in &self.findings {
             write!(out, "\n{finding}: {} cases", cases.len())?;
             cases.iter().take(3).try_for_each(|case| write!(out, "\n    {case:.300}"))?;

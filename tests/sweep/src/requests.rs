@@ -24,7 +24,8 @@ const HEADER_VALUES: [&str; 12] = [
     "websocket",
     "é😀",
 ];
-const BODIES: [&str; 10] = ["", "null", "1", "[]", "\"a\"", "{", "{}", "[{\"op\":1}]", "k8s\0", "a: &a [*a]"];
+const BODIES: [&str; 10] =
+    ["", "null", "1", "[]", "\"a\"", "{", "{}", "[{\"op\":1}]", "k8s\0", "a: &a [*a]"];
 /// Paths of no kind. They are tried with the first seed.
 const OTHER_PATHS: &str = "/ /api /api/v1 /apis /apis/apps /apis/apps/v1 /version /healthz /readyz/ping /openapi/v2 /openapi/v3 \
     /openapi/v3/apis/apps/v1 /openid/v1/jwks /.well-known/openid-configuration /network/pods /api/v1/componentstatuses \
@@ -42,7 +43,13 @@ enum Change {
 
 fn escaped(text: &str) -> String {
     text.bytes()
-        .map(|byte| if byte.is_ascii_alphanumeric() { char::from(byte).into() } else { format!("%{byte:02x}") })
+        .map(|byte| {
+            if byte.is_ascii_alphanumeric() {
+                char::from(byte).into()
+            } else {
+                format!("%{byte:02x}")
+            }
+        })
         .collect()
 }
 
@@ -51,11 +58,18 @@ fn changes() -> Vec<(String, Change)> {
     let long = ["x".repeat(50_000), "a,".repeat(10_000), "é".repeat(200)];
     let texts = || TEXTS.iter().map(|text| (*text).to_owned()).chain(long.clone());
     let mut changes = Vec::new();
-    for (name, text) in PARAMETERS.split_whitespace().flat_map(|name| texts().map(move |text| (name, text))) {
-        changes.push((format!("?{name}={text:.50}"), Change::Query(format!("{name}={}", escaped(&text)))));
+    for (name, text) in
+        PARAMETERS.split_whitespace().flat_map(|name| texts().map(move |text| (name, text)))
+    {
+        changes.push((
+            format!("?{name}={text:.50}"),
+            Change::Query(format!("{name}={}", escaped(&text))),
+        ));
     }
     let values = || HEADER_VALUES.iter().map(|text| (*text).to_owned()).chain(long.clone());
-    for (name, text) in HEADERS.split_whitespace().flat_map(|name| values().map(move |text| (name, text))) {
+    for (name, text) in
+        HEADERS.split_whitespace().flat_map(|name| values().map(move |text| (name, text)))
+    {
         changes.push((format!("{name}: {text:.50}"), Change::Header(name, text)));
     }
     changes.extend(texts().map(|text| (format!("/{text:.50}"), Change::Suffix(escaped(&text)))));
@@ -74,7 +88,8 @@ fn routes(seed: &Seed) -> Vec<(String, String)> {
     if seed.name.ends_with("#1") {
         let below = SUBRESOURCES.map(|name| format!("{object}/{name}"));
         let paths = OTHER_PATHS.split_whitespace().map(str::to_owned).chain(below);
-        routes.extend(paths.flat_map(|path| METHODS.map(|method| (method.to_owned(), path.clone()))));
+        routes
+            .extend(paths.flat_map(|path| METHODS.map(|method| (method.to_owned(), path.clone()))));
     }
     routes
 }
@@ -93,10 +108,14 @@ pub(crate) fn run(seed: &Seed, sample: &Sample, report: &mut Report) {
                 continue;
             }
             let (path, query) = target.split_once('?').unwrap_or((&target, ""));
-            let media_type = if method == "PATCH" { "application/strategic-merge-patch+json" } else { JSON };
+            let media_type =
+                if method == "PATCH" { "application/strategic-merge-patch+json" } else { JSON };
             let mut headers = vec![("content-type", media_type)];
-            let mut body =
-                if matches!(&*method, "POST" | "PUT" | "PATCH") || seed.call.is_some() { &own_body } else { "" };
+            let mut body = if matches!(&*method, "POST" | "PUT" | "PATCH") || seed.call.is_some() {
+                &own_body
+            } else {
+                ""
+            };
             let mut url = target.clone();
             match change {
                 Change::Query(pair) => url = format!("{path}?{pair}&{query}"),

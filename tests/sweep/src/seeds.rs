@@ -51,8 +51,12 @@ pub(crate) fn fixtures() -> impl Iterator<Item = Value> {
 
 /// The first valid object of a kind.
 pub(crate) fn example(kind: &str) -> Value {
-    let mentions = include_str!("../seeds.jsonl").lines().filter(|line| line.contains(kind)).flat_map(lines);
-    mentions.map(|line| line["object"].clone()).find(|object| object["kind"] == kind).expect("a seed of the kind")
+    let mentions =
+        include_str!("../seeds.jsonl").lines().filter(|line| line.contains(kind)).flat_map(lines);
+    mentions
+        .map(|line| line["object"].clone())
+        .find(|object| object["kind"] == kind)
+        .expect("a seed of the kind")
 }
 
 /// The path at which an object of a built-in kind is created.
@@ -66,20 +70,35 @@ pub(crate) fn collection_of(object: &Value) -> String {
 }
 
 fn schema_of(body: &Value) -> Option<Schema<'static>> {
-    let (group, version) = text(body, "apiVersion").split_once('/').unwrap_or(("", text(body, "apiVersion")));
+    let (group, version) =
+        text(body, "apiVersion").split_once('/').unwrap_or(("", text(body, "apiVersion")));
     let wanted = (group.into(), version.into(), text(body, "kind").into());
-    Schema::named(&Definitions::builtin().all().iter().find(|definition| definition.kinds.contains(&wanted))?.name)
+    Schema::named(
+        &Definitions::builtin()
+            .all()
+            .iter()
+            .find(|definition| definition.kinds.contains(&wanted))?
+            .name,
+    )
 }
 
 pub(crate) fn all() -> Vec<Seed> {
     let (mut routes, mut covered) = (BTreeSet::new(), BTreeSet::new());
     let seeds = lines(include_str!("../seeds.jsonl")).zip(1..).map(|(line, number)| {
         let (object, subresource) = (line["object"].clone(), text(&line, "subresource"));
-        let collection = line["collection"].as_str().map_or_else(|| collection_of(&object), str::to_owned);
+        let collection =
+            line["collection"].as_str().map_or_else(|| collection_of(&object), str::to_owned);
         let path = [&collection, text(&object["metadata"], "name"), subresource].join("/");
-        let call = line["method"].as_str().map(|method| (method.to_owned(), path.trim_end_matches('/').to_owned()));
+        let call = line["method"]
+            .as_str()
+            .map(|method| (method.to_owned(), path.trim_end_matches('/').to_owned()));
         let body = if call.is_some() { line["body"].clone() } else { object.clone() };
-        let route = format!("{} {} {subresource} {}", object["apiVersion"], object["kind"], text(&line, "method"));
+        let route = format!(
+            "{} {} {subresource} {}",
+            object["apiVersion"],
+            object["kind"],
+            text(&line, "method")
+        );
         let mut places = places::of(schema_of(&body), &body);
         // A field is tried once where the seed lacks its parent, and again in each seed that has the field itself.
         places.retain(|place| {
@@ -103,11 +122,19 @@ pub(crate) fn all() -> Vec<Seed> {
     });
     let seeds: Vec<Seed> = seeds.collect();
     // Alpha versions are not served by default.
-    for kind in registry::KINDS.iter().filter(|kind| kind.verbs.contains(&"create") && !kind.version.contains("alpha"))
+    for kind in registry::KINDS
+        .iter()
+        .filter(|kind| kind.verbs.contains(&"create") && !kind.version.contains("alpha"))
     {
-        let has_seed =
-            |seed: &Seed| seed.object["kind"] == kind.kind && seed.object["apiVersion"] == kind.api_version();
-        assert!(seeds.iter().any(has_seed), "seeds.jsonl lacks a {} of {}", kind.kind, kind.api_version());
+        let has_seed = |seed: &Seed| {
+            seed.object["kind"] == kind.kind && seed.object["apiVersion"] == kind.api_version()
+        };
+        assert!(
+            seeds.iter().any(has_seed),
+            "seeds.jsonl lacks a {} of {}",
+            kind.kind,
+            kind.api_version()
+        );
     }
     seeds
 }
@@ -147,7 +174,14 @@ impl Seed {
     }
 
     /// Sends a body that differs from the seed's at a place.
-    pub(crate) fn send(&self, cluster: &mut Cluster, verb: Verb, place: &Place, body: &Value, query: &str) -> Answer {
+    pub(crate) fn send(
+        &self,
+        cluster: &mut Cluster,
+        verb: Verb,
+        place: &Place,
+        body: &Value,
+        query: &str,
+    ) -> Answer {
         let path = format!("{}{}", self.path(), if place.is_in_status() { "/status" } else { "" });
         let (method, path, media_type) = match (verb, &self.call) {
             (Verb::Call, Some((method, path))) => (method.as_str(), path.clone(), JSON),
@@ -160,9 +194,16 @@ impl Seed {
         };
         let force = if verb == Verb::Apply { "&force=true" } else { "" };
         let text = match (verb, place.top()) {
-            (Verb::JsonPatch, top) => json!([{"op": "add", "path": format!("/{top}"), "value": body[top]}]).to_string(),
+            (Verb::JsonPatch, top) => {
+                json!([{"op": "add", "path": format!("/{top}"), "value": body[top]}]).to_string()
+            }
             _ => body.to_string(),
         };
-        cluster.send(method, &format!("{path}?fieldManager=sweep{force}{query}"), &[("content-type", media_type)], text)
+        cluster.send(
+            method,
+            &format!("{path}?fieldManager=sweep{force}{query}"),
+            &[("content-type", media_type)],
+            text,
+        )
     }
 }

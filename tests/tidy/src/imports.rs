@@ -39,7 +39,8 @@ impl ImportGraph {
         let mut of_tests = BTreeSet::new();
         for file in files {
             let text = fs::read_to_string(&file).expect("a file of the crate");
-            let syntax = syn::parse_file(&text).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
+            let syntax =
+                syn::parse_file(&text).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
             let path = module_path(file.strip_prefix(sources).expect("listed below it"));
             let mut reader = Reader { path: path.clone(), ..Reader::default() };
             reader.visit_file(&syntax);
@@ -77,8 +78,10 @@ impl ImportGraph {
 
     /// The modules whose items a module names.
     fn imports(&self, path: &Names, module: &Module) -> BTreeSet<&Names> {
-        let named =
-            module.named.iter().filter_map(|names| self.origin(absolute(path, names, module, &self.modules)?, 0));
+        let named = module
+            .named
+            .iter()
+            .filter_map(|names| self.origin(absolute(path, names, module, &self.modules)?, 0));
         named.filter(|origin| *origin != path).collect()
     }
 
@@ -101,7 +104,12 @@ impl ImportGraph {
 }
 
 /// A path as seen from the root of the crate; none when it leads out of the crate.
-fn absolute(module: &Names, names: &Names, own: &Module, modules: &BTreeMap<Names, Module>) -> Option<Names> {
+fn absolute(
+    module: &Names,
+    names: &Names,
+    own: &Module,
+    modules: &BTreeMap<Names, Module>,
+) -> Option<Names> {
     let (first, rest) = names.split_first()?;
     let begin = match first.as_str() {
         "crate" => Names::new(),
@@ -113,13 +121,19 @@ fn absolute(module: &Names, names: &Names, own: &Module, modules: &BTreeMap<Name
         }
         name => {
             let child = [module.as_slice(), &[name.to_owned()]].concat();
-            own.imported.get(name).cloned().or_else(|| modules.contains_key(&child).then_some(child))?
+            own.imported
+                .get(name)
+                .cloned()
+                .or_else(|| modules.contains_key(&child).then_some(child))?
         }
     };
     Some([begin.as_slice(), rest].concat())
 }
 
-fn reach<'a>(from: &'a Names, imports: &BTreeMap<&'a Names, BTreeSet<&'a Names>>) -> BTreeSet<&'a Names> {
+fn reach<'a>(
+    from: &'a Names,
+    imports: &BTreeMap<&'a Names, BTreeSet<&'a Names>>,
+) -> BTreeSet<&'a Names> {
     let mut seen = BTreeSet::new();
     let mut next = vec![from];
     while let Some(path) = next.pop() {
@@ -140,8 +154,11 @@ fn list(folder: &Path, files: &mut Vec<PathBuf>) {
 }
 
 fn module_path(file: &Path) -> Names {
-    let mut names: Names =
-        file.with_extension("").components().map(|part| part.as_os_str().to_string_lossy().into_owned()).collect();
+    let mut names: Names = file
+        .with_extension("")
+        .components()
+        .map(|part| part.as_os_str().to_string_lossy().into_owned())
+        .collect();
     if names.last().is_some_and(|last| ["lib", "main", "mod"].contains(&last.as_str())) {
         names.pop();
     }
@@ -169,18 +186,32 @@ impl Reader {
             syn::UseTree::Group(group) => {
                 group.items.iter().for_each(|item| self.import(item, before, is_reexport));
             }
-            syn::UseTree::Name(name) => self.import_name(&name.ident, &name.ident, before, is_reexport),
-            syn::UseTree::Rename(name) => self.import_name(&name.ident, &name.rename, before, is_reexport),
+            syn::UseTree::Name(name) => {
+                self.import_name(&name.ident, &name.ident, before, is_reexport)
+            }
+            syn::UseTree::Rename(name) => {
+                self.import_name(&name.ident, &name.rename, before, is_reexport)
+            }
             _ => drop(self.named.insert(before.clone())),
         }
     }
 
-    fn import_name(&mut self, name: &syn::Ident, local: &syn::Ident, before: &Names, is_reexport: bool) {
+    fn import_name(
+        &mut self,
+        name: &syn::Ident,
+        local: &syn::Ident,
+        before: &Names,
+        is_reexport: bool,
+    ) {
         let mut from = before.clone();
         if name != "self" {
             from.push(name.to_string());
         }
-        let local = if local == "self" { from.last().cloned().unwrap_or_default() } else { local.to_string() };
+        let local = if local == "self" {
+            from.last().cloned().unwrap_or_default()
+        } else {
+            local.to_string()
+        };
         // A name that is only handed on is taken by whoever uses it.
         if !is_reexport {
             self.named.insert(from.clone());
@@ -196,7 +227,9 @@ impl Reader {
         match names.first()?.as_str() {
             "crate" => Some(names[1..].to_vec()),
             "self" => Some([self.path.as_slice(), &names[1..]].concat()),
-            "super" => Some([self.path.get(..self.path.len().checked_sub(ups)?)?, &names[ups..]].concat()),
+            "super" => {
+                Some([self.path.get(..self.path.len().checked_sub(ups)?)?, &names[ups..]].concat())
+            }
             _ => Some([self.path.as_slice(), &names].concat()),
         }
     }

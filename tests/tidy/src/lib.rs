@@ -14,7 +14,11 @@ pub use string_access::accesses_by_string;
 
 /// The root of the workspace.
 pub fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("tests/tidy lies two folders down").to_owned()
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .expect("tests/tidy lies two folders down")
+        .to_owned()
 }
 
 /// `cargo metadata` of the workspace, without dependencies' own dependencies.
@@ -36,7 +40,11 @@ pub fn metadata() -> Value {
 /// # Panics
 /// When git fails.
 pub fn tracked_files() -> Vec<PathBuf> {
-    let output = Command::new("git").args(["ls-files", "-z"]).current_dir(root()).output().expect("git runs");
+    let output = Command::new("git")
+        .args(["ls-files", "-z"])
+        .current_dir(root())
+        .output()
+        .expect("git runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout)
         .expect("paths are UTF-8")

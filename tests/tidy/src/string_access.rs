@@ -7,8 +7,18 @@ use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 /// Methods of `Value` and `Map` that take a field's name. Other maps have them too, so only the API's field names count.
 const METHODS: &[&str] = &["get", "get_mut", "remove", "insert", "entry", "contains_key"];
 /// Functions of `api_kinds::path` whose second argument is a field's name.
-const FUNCTIONS: &[&str] =
-    &["text", "items", "entries", "count", "integer", "is_true", "has", "default_text", "set", "remove"];
+const FUNCTIONS: &[&str] = &[
+    "text",
+    "items",
+    "entries",
+    "count",
+    "integer",
+    "is_true",
+    "has",
+    "default_text",
+    "set",
+    "remove",
+];
 /// Words after which a bracket opens an array, and no index.
 const KEYWORDS: &[&str] = &["in", "return", "mut", "else", "match", "if", "let", "for", "break"];
 
@@ -28,18 +38,25 @@ fn scan(stream: TokenStream, fields: &BTreeSet<&str>, found: &mut Vec<String>) {
         let before = |steps: usize| place.checked_sub(steps).map(|place| &tokens[place]);
         let after = |steps: usize| tokens.get(place + steps);
         match token {
-            TokenTree::Literal(_) if string(token).is_some() && is(after(1), ":") && !is(after(2), ":") => {
+            TokenTree::Literal(_)
+                if string(token).is_some() && is(after(1), ":") && !is(after(2), ":") =>
+            {
                 found.push(format!("{token}:"));
             }
             TokenTree::Group(group) => {
                 let by_string = match group.delimiter() {
                     Delimiter::Bracket => is_index(group, before(1), before(2)),
-                    Delimiter::Parenthesis => is_lookup(group, before(1), is(before(2), "."), fields),
+                    Delimiter::Parenthesis => {
+                        is_lookup(group, before(1), is(before(2), "."), fields)
+                    }
                     _ => false,
                 };
                 if by_string {
                     let receiver = before(1).filter(|token| matches!(token, TokenTree::Ident(_)));
-                    found.push(format!("{}{group}", receiver.map(ToString::to_string).unwrap_or_default()));
+                    found.push(format!(
+                        "{}{group}",
+                        receiver.map(ToString::to_string).unwrap_or_default()
+                    ));
                 }
                 scan(group.stream(), fields, found);
             }
@@ -57,18 +74,26 @@ fn is_index(brackets: &Group, before: Option<&TokenTree>, before_that: Option<&T
     };
     let inside: Vec<TokenTree> = brackets.stream().into_iter().collect();
     let is_literal = matches!(&inside[..], [only] if string(only).is_some());
-    let follows_a_view =
-        matches!(before, Some(TokenTree::Group(_))) && (is(before_that, "json") || is(before_that, "json_mut"));
+    let follows_a_view = matches!(before, Some(TokenTree::Group(_)))
+        && (is(before_that, "json") || is(before_that, "json_mut"));
     follows_a_value && (is_literal || follows_a_view)
 }
 
 /// `value.get("name")`, `value.pointer(…)`, `text(value, "name")`.
-fn is_lookup(arguments: &Group, callee: Option<&TokenTree>, is_method: bool, fields: &BTreeSet<&str>) -> bool {
+fn is_lookup(
+    arguments: &Group,
+    callee: Option<&TokenTree>,
+    is_method: bool,
+    fields: &BTreeSet<&str>,
+) -> bool {
     let is_one_of = |names: &[&str]| names.iter().any(|name| is(callee, name));
     let tokens: Vec<TokenTree> = arguments.stream().into_iter().collect();
     let mut arguments = tokens.split(|token| is(Some(token), ","));
-    let mut literal =
-        |place: usize| arguments.nth(place).and_then(|tokens| if let [only] = tokens { string(only) } else { None });
+    let mut literal = |place: usize| {
+        arguments
+            .nth(place)
+            .and_then(|tokens| if let [only] = tokens { string(only) } else { None })
+    };
     if is_method {
         is_one_of(&["pointer", "pointer_mut"])
             || (is_one_of(METHODS) && literal(0).is_some_and(|name| fields.contains(&*name)))
@@ -82,7 +107,8 @@ fn without_tests(stream: TokenStream) -> Vec<TokenTree> {
     let mut tokens = stream.into_iter();
     let mut kept = Vec::new();
     while let Some(token) = tokens.next() {
-        if matches!(&token, TokenTree::Group(group) if group.to_string().replace(' ', "") == "[cfg(test)]") {
+        if matches!(&token, TokenTree::Group(group) if group.to_string().replace(' ', "") == "[cfg(test)]")
+        {
             let ends_item = |token: &TokenTree| {
                 is(Some(token), ";")
                     || matches!(token, TokenTree::Group(group) if group.delimiter() == Delimiter::Brace)

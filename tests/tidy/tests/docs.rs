@@ -5,8 +5,12 @@ use std::path::{Path, PathBuf};
 
 /// A page and its text.
 fn pages() -> Vec<(PathBuf, String)> {
-    let pages = tests_tidy::tracked_files().into_iter().filter(|path| path.extension().is_some_and(|e| e == "md"));
-    let read = |path: PathBuf| fs::read_to_string(tests_tidy::root().join(&path)).ok().map(|text| (path, text));
+    let pages = tests_tidy::tracked_files()
+        .into_iter()
+        .filter(|path| path.extension().is_some_and(|e| e == "md"));
+    let read = |path: PathBuf| {
+        fs::read_to_string(tests_tidy::root().join(&path)).ok().map(|text| (path, text))
+    };
     pages.filter_map(read).collect()
 }
 
@@ -37,13 +41,16 @@ fn sources_name_pages_that_exist() {
     let mut findings = Vec::new();
     let endings = ["rs", "toml", "proto", "yaml", "yml", "sh"];
     let sources = tests_tidy::tracked_files().into_iter().filter(|path| {
-        path.extension().map_or(path == Path::new("x"), |ending| endings.iter().any(|known| ending == *known))
+        path.extension()
+            .map_or(path == Path::new("x"), |ending| endings.iter().any(|known| ending == *known))
     });
     for source in sources {
         let text = fs::read_to_string(tests_tidy::root().join(&source)).unwrap_or_default();
         for (at, _) in text.match_indices("docs/") {
-            let name: String =
-                text[at..].chars().take_while(|c| c.is_ascii_alphanumeric() || "/_.-".contains(*c)).collect();
+            let name: String = text[at..]
+                .chars()
+                .take_while(|c| c.is_ascii_alphanumeric() || "/_.-".contains(*c))
+                .collect();
             let page = name.trim_end_matches('.');
             if page.ends_with(".md") && !tests_tidy::root().join(page).exists() {
                 findings.push(format!("{} names {page}, which does not exist", source.display()));
@@ -69,11 +76,13 @@ fn links_between_pages_lead_somewhere() {
     let mut findings = Vec::new();
     let mut links = 0;
     for (page, text) in pages() {
-        let folder = tests_tidy::root().join(&page).parent().expect("a page lies in a folder").to_owned();
+        let folder =
+            tests_tidy::root().join(&page).parent().expect("a page lies in a folder").to_owned();
         let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
         for target in targets.filter(|target| !target.contains("://")) {
             let (path, heading) = target.split_once('#').unwrap_or((target, ""));
-            let linked = if path.is_empty() { tests_tidy::root().join(&page) } else { folder.join(path) };
+            let linked =
+                if path.is_empty() { tests_tidy::root().join(&page) } else { folder.join(path) };
             if !linked.exists() || !(heading.is_empty() || has_anchor(&linked, heading)) {
                 findings.push(format!("{} links to {target}", page.display()));
             }
@@ -87,8 +96,10 @@ fn links_between_pages_lead_somewhere() {
 #[test]
 fn every_decision_is_in_the_index() {
     let folder = Path::new("docs/decisions");
-    let index = fs::read_to_string(tests_tidy::root().join(folder).join("README.md")).expect("the index");
-    let decisions: Vec<PathBuf> = tests_tidy::tracked_files().into_iter().filter(|p| p.starts_with(folder)).collect();
+    let index =
+        fs::read_to_string(tests_tidy::root().join(folder).join("README.md")).expect("the index");
+    let decisions: Vec<PathBuf> =
+        tests_tidy::tracked_files().into_iter().filter(|p| p.starts_with(folder)).collect();
     assert!(decisions.len() > 10, "the decisions are found");
     let paths = decisions.iter().filter_map(|path| path.strip_prefix(folder).ok()?.to_str());
     for path in paths.filter(|path| *path != "README.md") {
@@ -100,23 +111,37 @@ fn every_decision_is_in_the_index() {
 fn every_page_is_in_the_index() {
     let index = fs::read_to_string(tests_tidy::root().join("docs/README.md")).expect("the index");
     for (page, _) in pages() {
-        let Some(path) = page.to_str().and_then(|page| page.strip_prefix("docs/")) else { continue };
+        let Some(path) = page.to_str().and_then(|page| page.strip_prefix("docs/")) else {
+            continue;
+        };
         let is_exempt = path == "README.md" || path.starts_with("decisions/");
-        assert!(is_exempt || index.contains(&format!("]({path})")), "{path} is not in docs/README.md");
+        assert!(
+            is_exempt || index.contains(&format!("]({path})")),
+            "{path} is not in docs/README.md"
+        );
     }
 }
 
 /// Whoever looks a log line up finds it only if the page has its words.
 #[test]
 fn troubleshooting_quotes_what_the_log_says() {
-    let page = fs::read_to_string(tests_tidy::root().join("docs/operate/troubleshooting.md")).expect("the page");
+    let page = fs::read_to_string(tests_tidy::root().join("docs/operate/troubleshooting.md"))
+        .expect("the page");
     let (_, table) = page.split_once("\n## Log lines\n").expect("the part on log lines");
-    let rows = table.lines().take_while(|line| !line.starts_with("## ")).filter(|line| line.starts_with("| `"));
-    let quoted: Vec<&str> =
-        rows.filter_map(|row| row.split('|').nth(1)).flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+    let rows = table
+        .lines()
+        .take_while(|line| !line.starts_with("## "))
+        .filter(|line| line.starts_with("| `"));
+    let quoted: Vec<&str> = rows
+        .filter_map(|row| row.split('|').nth(1))
+        .flat_map(|cell| cell.split('`').skip(1).step_by(2))
+        .collect();
     assert!(quoted.len() > 10, "the lines are found: {quoted:?}");
     let mut sources = String::new();
-    for path in tests_tidy::tracked_files().iter().filter(|path| path.extension().is_some_and(|e| e == "rs")) {
+    for path in tests_tidy::tracked_files()
+        .iter()
+        .filter(|path| path.extension().is_some_and(|e| e == "rs"))
+    {
         sources += &fs::read_to_string(tests_tidy::root().join(path)).unwrap_or_default();
     }
     for words in quoted {

@@ -14,7 +14,10 @@ fn the_product_is_built_without_features_of_tests() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let tree = String::from_utf8(output.stdout).expect("cargo prints UTF-8");
     for (package, feature) in [("tokio v", "test-util"), ("planted-bugs v", "active")] {
-        let line = tree.lines().find(|line| line.starts_with(package)).expect("a dependency of the product");
+        let line = tree
+            .lines()
+            .find(|line| line.starts_with(package))
+            .expect("a dependency of the product");
         assert!(!line.split(['|', ',', ' ']).any(|word| word == feature), "{line}");
     }
 }

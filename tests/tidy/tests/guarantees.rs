@@ -28,7 +28,9 @@ fn exists(check: &str) -> bool {
     let (path, function) = check.split_once("::").unwrap_or((check, ""));
     let Ok(source) = fs::read_to_string(root().join(path)) else { return false };
     if !function.is_empty() {
-        return ["fn", "def"].iter().any(|keyword| source.contains(&format!("{keyword} {function}(")));
+        return ["fn", "def"]
+            .iter()
+            .any(|keyword| source.contains(&format!("{keyword} {function}(")));
     }
 
     let Some(checker) = path.strip_prefix("jepsen/src/checkers/") else { return true };
@@ -47,7 +49,9 @@ fn findings(section: &str) -> Vec<String> {
     } else if checks.len() > 2 {
         findings.push("more than two Checks".to_owned());
     }
-    findings.extend(checks.into_iter().filter(|check| !exists(check)).map(|check| format!("no {check}")));
+    findings.extend(
+        checks.into_iter().filter(|check| !exists(check)).map(|check| format!("no {check}")),
+    );
     findings
 }
 
@@ -57,7 +61,12 @@ fn every_guarantee_has_a_check_that_exists() {
     let sections: Vec<&str> = page.split("\n### ").skip(1).collect();
     assert!(sections.len() > 10, "the guarantees are found");
     for section in sections {
-        assert_eq!(findings(section), [""; 0], "docs/guarantees.md: {}", section.lines().next().unwrap_or_default());
+        assert_eq!(
+            findings(section),
+            [""; 0],
+            "docs/guarantees.md: {}",
+            section.lines().next().unwrap_or_default()
+        );
     }
 }
 
@@ -72,10 +81,16 @@ fn a_new_check_has_been_seen_to_fail() {
 
     for row in record.lines().filter(|line| line.starts_with("| `")) {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
-        assert!(unrecorded.remove(cells[1].trim_matches('`')), "no guarantee names this check: {row}");
+        assert!(
+            unrecorded.remove(cells[1].trim_matches('`')),
+            "no guarantee names this check: {row}"
+        );
         for cause in cells[2].split(", ") {
             let is_planted = bugs.contains(&format!("\n    {cause}, "));
-            assert!(is_planted || cause.starts_with("release ") || cause == "removed rules", "unknown cause in {row}");
+            assert!(
+                is_planted || cause.starts_with("release ") || cause == "removed rules",
+                "unknown cause in {row}"
+            );
         }
     }
     assert_eq!(unrecorded.len(), UNRECORDED, "checks without a recorded failure: {unrecorded:#?}");
@@ -86,5 +101,8 @@ fn a_missing_check_is_reported() {
     assert_eq!(findings("Title\n"), ["no Assumes", "no Limit", "no Checks"]);
     let section = "Title\n- **Assumes:** a\n- **Limit:** b\n- **Checks:** `gone.rs`, \
                    `tests/tidy/src/lib.rs::root`, `tests/tidy/src/lib.rs::gone`";
-    assert_eq!(findings(section), ["more than two Checks", "no gone.rs", "no tests/tidy/src/lib.rs::gone"]);
+    assert_eq!(
+        findings(section),
+        ["more than two Checks", "no gone.rs", "no tests/tidy/src/lib.rs::gone"]
+    );
 }

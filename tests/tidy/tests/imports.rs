@@ -16,7 +16,8 @@ const PRODUCT: &[&str] = &["api", "raft", "server"];
 
 fn crates() -> Vec<PathBuf> {
     let root = tests_tidy::root();
-    let manifests = tests_tidy::tracked_files().into_iter().filter(|path| path.ends_with("Cargo.toml"));
+    let manifests =
+        tests_tidy::tracked_files().into_iter().filter(|path| path.ends_with("Cargo.toml"));
     let ours = manifests.filter(|path| PRODUCT.iter().any(|folder| path.starts_with(folder)));
     ours.map(|path| root.join(path.with_file_name("src"))).collect()
 }
@@ -40,11 +41,17 @@ fn no_import_cycle_crosses_folders_or_ties_many_files() {
         for cycle in graph.cycles() {
             let crosses = cycle.iter().any(|file| folder(file) != folder(cycle[0]));
             if crosses || cycle.len() > CYCLE_MAX {
-                findings.push(cycle.iter().map(|file| relative(&root, file)).collect::<Vec<_>>().join(" "));
+                findings.push(
+                    cycle.iter().map(|file| relative(&root, file)).collect::<Vec<_>>().join(" "),
+                );
             }
         }
     }
-    assert!(findings.is_empty(), "these import each other: move what they share below them\n{}", findings.join("\n"));
+    assert!(
+        findings.is_empty(),
+        "these import each other: move what they share below them\n{}",
+        findings.join("\n")
+    );
 }
 
 #[test]
@@ -52,7 +59,9 @@ fn no_folder_is_a_list_that_nobody_reads() {
     let root = tests_tidy::root();
     let mut folders: BTreeMap<PathBuf, usize> = BTreeMap::new();
     for file in tests_tidy::tracked_files() {
-        if file.extension().is_some_and(|e| e == "rs") && PRODUCT.iter().any(|folder| file.starts_with(folder)) {
+        if file.extension().is_some_and(|e| e == "rs")
+            && PRODUCT.iter().any(|folder| file.starts_with(folder))
+        {
             *folders.entry(file.parent().unwrap_or(&root).to_owned()).or_default() += 1;
         }
     }

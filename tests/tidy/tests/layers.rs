@@ -47,7 +47,8 @@ const SOLE_OWNERS: &[(&str, &[&str])] = &[
 ];
 
 /// What a pure crate may not depend on.
-const IMPURE: &[&str] = &["rocksdb", "openraft", "hyper", "tonic", "axum", "rand", "uuid", "tokio-rustls", "reqwest"];
+const IMPURE: &[&str] =
+    &["rocksdb", "openraft", "hyper", "tonic", "axum", "rand", "uuid", "tokio-rustls", "reqwest"];
 
 fn packages(metadata: &Value) -> &Vec<Value> {
     metadata["packages"].as_array().expect("packages")
@@ -74,7 +75,8 @@ fn every_crate_uses_only_the_layers_it_declares() {
             findings.push(format!("{name} declares no [package.metadata.layer]"));
             continue;
         };
-        let may: Vec<&str> = layer["uses"].as_array().unwrap().iter().map(|u| u.as_str().unwrap()).collect();
+        let may: Vec<&str> =
+            layer["uses"].as_array().unwrap().iter().map(|u| u.as_str().unwrap()).collect();
         for dependency in dependencies(package) {
             if ours.contains(&dependency) && !may.contains(&dependency) {
                 findings.push(format!("{name} uses {dependency}, which its layer does not allow"));
@@ -88,7 +90,9 @@ fn every_crate_uses_only_the_layers_it_declares() {
 fn group_of(picture: &str, path: &Path) -> Option<(usize, usize)> {
     picture.lines().enumerate().find_map(|(row, line)| {
         let (boxes, _comment) = line.strip_prefix('│')?.rsplit_once('│')?;
-        let column = boxes.split('│').position(|names| names.split(',').any(|name| path.starts_with(name.trim())))?;
+        let column = boxes
+            .split('│')
+            .position(|names| names.split(',').any(|name| path.starts_with(name.trim())))?;
         Some((row, column))
     })
 }
@@ -103,7 +107,8 @@ fn groups_depend_only_on_lower_rows_of_the_picture() {
         let manifest = Path::new(package["manifest_path"].as_str().unwrap());
         let path = manifest.strip_prefix(metadata["workspace_root"].as_str().unwrap()).unwrap();
         if !path.starts_with("tests") && !path.starts_with("jepsen") {
-            let group = group_of(&picture, path).unwrap_or_else(|| panic!("{} is in no group", path.display()));
+            let group = group_of(&picture, path)
+                .unwrap_or_else(|| panic!("{} is in no group", path.display()));
             product.push((package["name"].as_str().unwrap(), group, dependencies(package)));
         }
     }

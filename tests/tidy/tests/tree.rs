@@ -13,7 +13,8 @@ fn no_source_file_is_longer_than_a_reader_can_hold() {
         .filter_map(|path| {
             let text = fs::read_to_string(tests_tidy::root().join(&path)).ok()?;
             let lines = text.lines().count();
-            (lines > LINES_MAX).then(|| format!("{}: {lines} lines, at most {LINES_MAX}", path.display()))
+            (lines > LINES_MAX)
+                .then(|| format!("{}: {lines} lines, at most {LINES_MAX}", path.display()))
         })
         .collect();
     assert!(findings.is_empty(), "{findings:#?}");
@@ -22,8 +23,12 @@ fn no_source_file_is_longer_than_a_reader_can_hold() {
 #[test]
 fn nothing_promises_to_be_done_later() {
     // Spelled in two parts, so that this file does not find itself.
-    let promises =
-        [concat!("to", "do!("), concat!("unimple", "mented!("), concat!("// TO", "DO"), concat!("// FIX", "ME")];
+    let promises = [
+        concat!("to", "do!("),
+        concat!("unimple", "mented!("),
+        concat!("// TO", "DO"),
+        concat!("// FIX", "ME"),
+    ];
     let mut findings = Vec::new();
     for path in tests_tidy::tracked_files() {
         if path.extension().is_none_or(|e| e != "rs") {

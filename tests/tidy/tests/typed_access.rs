@@ -27,7 +27,10 @@ const OTHER_JSON: &[(&str, &str)] = &[
     ("server/node/kubelet/src/containerd/pause.rs", "an OCI image's configuration"),
     ("server/node/kubelet/src/cri.rs", "the verbose status of the runtime"),
     ("server/node/kubelet/src/monitoring/configz.rs", "a KubeletConfiguration"),
-    ("server/node/kubelet/src/registry/providers.rs", "the configuration and protocol of credential providers"),
+    (
+        "server/node/kubelet/src/registry/providers.rs",
+        "the configuration and protocol of credential providers",
+    ),
     ("server/node/kubelet/src/registry/rewrite.rs", "the rules of registries.yaml"),
     ("server/node/network/src/cni/call.rs", "CNI"),
     ("server/node/network/src/cni/install.rs", "CNI"),
@@ -42,23 +45,27 @@ const OTHER_JSON: &[(&str, &str)] = &[
 #[test]
 fn no_field_of_a_built_in_kind_is_accessed_by_string() {
     let table = fs::read_to_string(root().join("api/types/tables/definitions.txt")).unwrap();
-    let fields: BTreeSet<&str> = table.lines().filter_map(|line| line.strip_prefix("f ")?.split(' ').next()).collect();
+    let fields: BTreeSet<&str> =
+        table.lines().filter_map(|line| line.strip_prefix("f ")?.split(' ').next()).collect();
     let (mut findings, mut checked) = (Vec::new(), BTreeSet::new());
     for manifest in tests_tidy::tracked_files().iter().filter(|path| path.ends_with("Cargo.toml")) {
         let package = manifest.parent().unwrap();
-        if !TYPED
-            .iter()
-            .any(|typed| package.starts_with(typed) || typed.starts_with(&format!("{}/", package.display())))
-        {
+        if !TYPED.iter().any(|typed| {
+            package.starts_with(typed) || typed.starts_with(&format!("{}/", package.display()))
+        }) {
             continue;
         }
         for file in ImportGraph::read(&root().join(package).join("src")).files() {
             let path = file.strip_prefix(root()).unwrap();
-            let Some(directory) = TYPED.iter().find(|typed| path.starts_with(typed)) else { continue };
+            let Some(directory) = TYPED.iter().find(|typed| path.starts_with(typed)) else {
+                continue;
+            };
             checked.insert(directory);
             let accesses = accesses_by_string(&fs::read_to_string(file).unwrap(), &fields);
             match (OTHER_JSON.iter().any(|(other, _)| path == *other), accesses.is_empty()) {
-                (false, false) => findings.push(format!("{}: {}", path.display(), accesses.join(" "))),
+                (false, false) => {
+                    findings.push(format!("{}: {}", path.display(), accesses.join(" ")))
+                }
                 (true, true) => findings.push(format!("{} needs no exception", path.display())),
                 _ => {}
             }
@@ -82,6 +89,10 @@ fn the_rule_tells_accesses_from_other_strings() {
         (r#"#[cfg(test)] mod tests { fn f() { pod["spec"] } } fn g() { pod["spec"] }"#, 1),
     ];
     for (source, expected) in cases {
-        assert_eq!(accesses_by_string(source, &BTreeSet::from(["spec"])).len(), expected, "{source}");
+        assert_eq!(
+            accesses_by_string(source, &BTreeSet::from(["spec"])).len(),
+            expected,
+            "{source}"
+        );
     }
 }

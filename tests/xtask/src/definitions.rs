@@ -31,7 +31,8 @@ pub(crate) fn write(input: &Path) -> Result<()> {
     for name in names {
         definition(&mut table, name, &definitions[name])?;
     }
-    let output = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../api/types/tables/definitions.txt");
+    let output =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../api/types/tables/definitions.txt");
     fs::write(&output, table).with_context(|| format!("writing {}", output.display()))
 }
 
@@ -53,7 +54,8 @@ fn definition(table: &mut String, name: &str, schema: &Value) -> Result<()> {
     }
     table.push('\n');
     for gvk in schema["x-kubernetes-group-version-kind"].as_array().into_iter().flatten() {
-        let text = |field: &str| gvk[field].as_str().filter(|t| !t.is_empty()).unwrap_or("-").to_owned();
+        let text =
+            |field: &str| gvk[field].as_str().filter(|t| !t.is_empty()).unwrap_or("-").to_owned();
         writeln!(table, "g {} {} {}", text("group"), text("version"), text("kind"))?;
     }
     for union in schema["x-kubernetes-unions"].as_array().into_iter().flatten() {
@@ -63,7 +65,8 @@ fn definition(table: &mut String, name: &str, schema: &Value) -> Result<()> {
         }
         table.push('\n');
     }
-    let required: Vec<&str> = schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let required: Vec<&str> =
+        schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     for (field, facts) in properties.into_iter().flatten() {
         write!(table, "f {field} {}", kind(facts))?;
         if required.contains(&field.as_str()) {
@@ -86,12 +89,18 @@ fn field_facts(table: &mut String, facts: &Value) -> Result<()> {
     match facts["x-kubernetes-list-type"].as_str() {
         Some("set") => table.push_str(" set"),
         Some("map") => {
-            let keys = facts["x-kubernetes-list-map-keys"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            let keys = facts["x-kubernetes-list-map-keys"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_str);
             write!(table, " map={}", keys.collect::<Vec<_>>().join(","))?;
         }
         Some("atomic") => table.push_str(" atomic"),
         _ if facts["x-kubernetes-map-type"] == "atomic" => table.push_str(" atomic"),
-        _ if facts["x-kubernetes-map-type"] == "granular" && facts["$ref"].is_string() => table.push_str(" granular"),
+        _ if facts["x-kubernetes-map-type"] == "granular" && facts["$ref"].is_string() => {
+            table.push_str(" granular")
+        }
         _ => {}
     }
     if let Some(key) = facts["x-kubernetes-patch-merge-key"].as_str() {
@@ -117,7 +126,9 @@ fn scalar(name: &str) -> Option<&'static str> {
         "Time" => "time",
         "MicroTime" => "microtime",
         "RawExtension" | "FieldsV1" | "Patch" | "JSON" => "any",
-        "JSONSchemaPropsOrArray" | "JSONSchemaPropsOrBool" | "JSONSchemaPropsOrStringArray" => "any",
+        "JSONSchemaPropsOrArray" | "JSONSchemaPropsOrBool" | "JSONSchemaPropsOrStringArray" => {
+            "any"
+        }
         _ => return None,
     })
 }
@@ -161,7 +172,9 @@ fn held_in_place(owner: &str, field: &str) -> bool {
         "status" => owner != "CustomResourceSubresources",
         "template" => owner != "ReplicationControllerSpec",
         "source" => matches!(owner, "Event" | "VolumeAttachmentSpec"),
-        "resources" => matches!(owner, "Container" | "EphemeralContainer" | "PersistentVolumeClaimSpec"),
+        "resources" => {
+            matches!(owner, "Container" | "EphemeralContainer" | "PersistentVolumeClaimSpec")
+        }
         "conditions" => owner == "Endpoint",
         "user" => owner == "TokenReviewStatus",
         "devices" => matches!(owner, "AllocationResult" | "ResourceClaimSpec"),

@@ -58,20 +58,33 @@ impl Declarations {
             }
             let words: Vec<&str> = line.trim_start_matches("const ").split_whitespace().collect();
             match (&words[..], &open) {
-                (["type", name, "string"], _) if is_marked => drop(self.marked.insert(qualified(package, name))),
+                (["type", name, "string"], _) if is_marked => {
+                    drop(self.marked.insert(qualified(package, name)))
+                }
                 (["type", name, "struct", "{"], _) => open = Some(qualified(package, name)),
                 (["}"], _) => open = None,
                 (_, Some(owner)) => {
                     let (declared, tags) = line.split_once('`').unwrap_or((line, ""));
-                    let name = tag(tags, "json").and_then(|json| json.split(',').next()).unwrap_or_default();
-                    let held = declared.trim_end().rsplit([' ', '\t', '*', ']']).next().unwrap_or_default();
+                    let name = tag(tags, "json")
+                        .and_then(|json| json.split(',').next())
+                        .unwrap_or_default();
+                    let held = declared
+                        .trim_end()
+                        .rsplit([' ', '\t', '*', ']'])
+                        .next()
+                        .unwrap_or_default();
                     self.fields.push((owner.clone(), name.to_owned(), qualified(package, held)));
                 }
                 // `Name Type = "value"`, `Name = Type("value")`, or another constant in the place of the value.
                 ([constant, of, "=", ..] | [constant, "=", of, ..], None) => {
                     let of = qualified(package, of.split('(').next().unwrap_or_default());
-                    let other = line.rsplit([' ', '(']).next().unwrap_or_default().trim_end_matches(')');
-                    let expression = if line.contains('"') { line.to_owned() } else { qualified(package, other) };
+                    let other =
+                        line.rsplit([' ', '(']).next().unwrap_or_default().trim_end_matches(')');
+                    let expression = if line.contains('"') {
+                        line.to_owned()
+                    } else {
+                        qualified(package, other)
+                    };
                     self.constants.insert(qualified(package, constant), (of, expression));
                 }
                 _ => {}
@@ -81,14 +94,18 @@ impl Declarations {
     }
 
     fn value(&self, constant: &str) -> Result<&str> {
-        let (_, expression) = self.constants.get(constant).with_context(|| format!("{constant} has no value"))?;
+        let (_, expression) =
+            self.constants.get(constant).with_context(|| format!("{constant} has no value"))?;
         expression.split('"').nth(1).map_or_else(|| self.value(expression), Ok)
     }
 
     /// A struct and all that embed it.
     fn with_embedders<'a>(&'a self, name: &'a str) -> Vec<&'a str> {
-        let embedders = self.fields.iter().filter(|(_, field, held)| field.is_empty() && held == name);
-        std::iter::once(name).chain(embedders.flat_map(|(owner, ..)| self.with_embedders(owner))).collect()
+        let embedders =
+            self.fields.iter().filter(|(_, field, held)| field.is_empty() && held == name);
+        std::iter::once(name)
+            .chain(embedders.flat_map(|(owner, ..)| self.with_embedders(owner)))
+            .collect()
     }
 }
 

@@ -35,9 +35,16 @@ pub(crate) fn write(modules: &Path, version: &str) -> Result<()> {
     for (package, folder) in api_packages(modules, version)? {
         read_package(&folder, &package, &mut messages, &mut wrapped)?;
     }
-    for (module, group) in [("apiextensions-apiserver", "apiextensions"), ("kube-aggregator", "apiregistration")] {
+    for (module, group) in
+        [("apiextensions-apiserver", "apiextensions"), ("kube-aggregator", "apiregistration")]
+    {
         let folder = modules.join(format!("{module}@{version}/pkg/apis/{group}/v1"));
-        read_package(&folder, &format!("io.k8s.{module}.pkg.apis.{group}.v1"), &mut messages, &mut wrapped)?;
+        read_package(
+            &folder,
+            &format!("io.k8s.{module}.pkg.apis.{group}.v1"),
+            &mut messages,
+            &mut wrapped,
+        )?;
     }
     let wanted = wanted(&messages)?;
     let mut table = format!(
@@ -61,14 +68,17 @@ pub(crate) fn write(modules: &Path, version: &str) -> Result<()> {
             table.push('\n');
         }
     }
-    let output = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../api/schema/src/protobuf/table.txt");
+    let output =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../api/schema/src/protobuf/table.txt");
     fs::write(&output, table).with_context(|| format!("writing {}", output.display()))
 }
 
 /// The messages of the types that `api/types/tables/definitions.txt` has, and those inlined in them.
 fn wanted(messages: &Messages) -> Result<BTreeSet<String>> {
-    let definitions = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../api/types/tables/definitions.txt");
-    let text = fs::read_to_string(&definitions).with_context(|| format!("reading {}", definitions.display()))?;
+    let definitions =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../api/types/tables/definitions.txt");
+    let text = fs::read_to_string(&definitions)
+        .with_context(|| format!("reading {}", definitions.display()))?;
     let types = text.lines().filter_map(|line| line.strip_prefix("T ")?.split(' ').next());
     let mut todo: Vec<String> = types.map(str::to_owned).collect();
     let mut wanted = BTreeSet::new();
@@ -81,7 +91,12 @@ fn wanted(messages: &Messages) -> Result<BTreeSet<String>> {
 }
 
 /// Reads the structs of a Go package. `wrapped` collects the named list types, which protobuf wraps in messages.
-fn read_package(folder: &Path, package: &str, messages: &mut Messages, wrapped: &mut Vec<String>) -> Result<()> {
+fn read_package(
+    folder: &Path,
+    package: &str,
+    messages: &mut Messages,
+    wrapped: &mut Vec<String>,
+) -> Result<()> {
     for text in type_files(folder)? {
         let mut open: Option<String> = None;
         for line in text.lines() {
@@ -98,7 +113,8 @@ fn read_package(folder: &Path, package: &str, messages: &mut Messages, wrapped: 
             } else if line == "}" {
                 open = None;
             } else if let Some(message) = &open
-                && let Some(field) = field(line, package).with_context(|| format!("{message}: {line}"))?
+                && let Some(field) =
+                    field(line, package).with_context(|| format!("{message}: {line}"))?
             {
                 messages.entry(message.clone()).or_default().push(field);
             }
@@ -113,7 +129,9 @@ fn read_package(folder: &Path, package: &str, messages: &mut Messages, wrapped: 
 /// A struct's field from its line; `None` for comments and for what protobuf does not carry.
 fn field(line: &str, package: &str) -> Result<Option<Field>> {
     let line = line.trim();
-    let Some((declared, tags)) = line.split_once('`').filter(|_| !line.starts_with("//")) else { return Ok(None) };
+    let Some((declared, tags)) = line.split_once('`').filter(|_| !line.starts_with("//")) else {
+        return Ok(None);
+    };
     let Some(wire) = tag(tags, "protobuf").filter(|wire| *wire != "-") else { return Ok(None) };
     let number = wire.split(',').nth(1).context("no number")?.parse()?;
     let json = tag(tags, "json").unwrap_or_default();
@@ -130,6 +148,7 @@ fn field(line: &str, package: &str) -> Result<Option<Field>> {
         (name, [.., go_type]) => (name.to_owned(), (*go_type).to_owned()),
         (_, []) => bail!("a field without a type"),
     };
-    let shown_empty = !name.starts_with('~') && !options.split(',').any(|o| o == "omitempty" || o == "omitzero");
+    let shown_empty =
+        !name.starts_with('~') && !options.split(',').any(|o| o == "omitempty" || o == "omitzero");
     Ok(Some(Field { number, name, go_type, shown_empty }))
 }

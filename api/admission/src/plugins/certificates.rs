@@ -6,7 +6,9 @@ use api_kinds::certificates::signer;
 use api_kinds::certificates::x509::CertificateRequest;
 use api_kinds::equality::same;
 use api_types::View;
-use api_types::certificates::{CertificateSigningRequest, ClusterTrustBundle, PodCertificateRequest};
+use api_types::certificates::{
+    CertificateSigningRequest, ClusterTrustBundle, PodCertificateRequest,
+};
 
 use crate::review::{Permission, Plugin, Refusal, Review, require, validating};
 
@@ -16,31 +18,56 @@ pub(super) const APPROVAL: Plugin =
     Plugin { validate: validating!(approve), ..Plugin::new("CertificateApproval", REQUESTS) };
 pub(super) const SIGNING: Plugin =
     Plugin { validate: validating!(sign), ..Plugin::new("CertificateSigning", REQUESTS) };
-pub(super) const POD_SIGNING: Plugin =
-    Plugin { validate: validating!(sign_for_pod), ..Plugin::new("PodCertificateSigning", &["PodCertificateRequest"]) };
-pub(super) const ATTESTATION: Plugin =
-    Plugin { validate: validating!(attest), ..Plugin::new("ClusterTrustBundleAttest", &["ClusterTrustBundle"]) };
-pub(super) const SUBJECT_RESTRICTION: Plugin =
-    Plugin { validate: validating!(restrict_subject), ..Plugin::new("CertificateSubjectRestriction", REQUESTS) };
+pub(super) const POD_SIGNING: Plugin = Plugin {
+    validate: validating!(sign_for_pod),
+    ..Plugin::new("PodCertificateSigning", &["PodCertificateRequest"])
+};
+pub(super) const ATTESTATION: Plugin = Plugin {
+    validate: validating!(attest),
+    ..Plugin::new("ClusterTrustBundleAttest", &["ClusterTrustBundle"])
+};
+pub(super) const SUBJECT_RESTRICTION: Plugin = Plugin {
+    validate: validating!(restrict_subject),
+    ..Plugin::new("CertificateSubjectRestriction", REQUESTS)
+};
 
 fn approve(review: &mut Review<'_>, request: &CertificateSigningRequest) -> Result<(), Refusal> {
     if review.updates("approval") {
-        review.outcome.permissions.push(for_signer("approve", "requests with", request.spec().signer_name()));
+        review.outcome.permissions.push(for_signer(
+            "approve",
+            "requests with",
+            request.spec().signer_name(),
+        ));
     }
     Ok(())
 }
 
 fn sign(review: &mut Review<'_>, request: &CertificateSigningRequest) -> Result<(), Refusal> {
     let old = CertificateSigningRequest::of(review.old);
-    check_signing(review, request.spec().signer_name(), request.status().json(), old.status().json())
+    check_signing(
+        review,
+        request.spec().signer_name(),
+        request.status().json(),
+        old.status().json(),
+    )
 }
 
 fn sign_for_pod(review: &mut Review<'_>, request: &PodCertificateRequest) -> Result<(), Refusal> {
     let old = PodCertificateRequest::of(review.old);
-    check_signing(review, request.spec().signer_name(), request.status().json(), old.status().json())
+    check_signing(
+        review,
+        request.spec().signer_name(),
+        request.status().json(),
+        old.status().json(),
+    )
 }
 
-fn check_signing(review: &mut Review<'_>, signer: &str, status: &Value, old_status: &Value) -> Result<(), Refusal> {
+fn check_signing(
+    review: &mut Review<'_>,
+    signer: &str,
+    status: &Value,
+    old_status: &Value,
+) -> Result<(), Refusal> {
     if review.updates("status") && !same(status, old_status) {
         review.outcome.permissions.push(for_signer("sign", "requests with", signer));
     }
@@ -69,12 +96,19 @@ fn for_signer(verb: &'static str, phrase: &str, name: &str) -> Permission {
     }
 }
 
-fn restrict_subject(review: &mut Review<'_>, request: &CertificateSigningRequest) -> Result<(), Refusal> {
+fn restrict_subject(
+    review: &mut Review<'_>,
+    request: &CertificateSigningRequest,
+) -> Result<(), Refusal> {
     if review.creates() && request.spec().signer_name() == signer::CLIENT {
         let request = CertificateRequest::of(request.json())
             .map_err(|error| Refusal::Forbidden(format!("failed to parse CSR: {error}")))?;
         let is_administrator = request.organizations.iter().any(|group| group == "system:masters");
-        require!(!is_administrator, "use of {} signer with system:masters group is not allowed", signer::CLIENT);
+        require!(
+            !is_administrator,
+            "use of {} signer with system:masters group is not allowed",
+            signer::CLIENT
+        );
     }
     Ok(())
 }

@@ -13,10 +13,14 @@ use api_types::networking::{Ingress, IngressSpec};
 use crate::claim::storage_class;
 use crate::review::{Plugin, Refusal, Review, mutating};
 
-pub(super) const STORAGE: Plugin =
-    Plugin { mutate: mutating!(mutate_claim), ..Plugin::new("DefaultStorageClass", &["PersistentVolumeClaim"]) };
-pub(super) const INGRESS: Plugin =
-    Plugin { mutate: mutating!(mutate_ingress), ..Plugin::new("DefaultIngressClass", &["Ingress"]) };
+pub(super) const STORAGE: Plugin = Plugin {
+    mutate: mutating!(mutate_claim),
+    ..Plugin::new("DefaultStorageClass", &["PersistentVolumeClaim"])
+};
+pub(super) const INGRESS: Plugin = Plugin {
+    mutate: mutating!(mutate_ingress),
+    ..Plugin::new("DefaultIngressClass", &["Ingress"])
+};
 
 fn mutate_claim(review: &mut Review<'_>, claim: &mut PersistentVolumeClaim) -> Result<(), Refusal> {
     if review.creates()
@@ -32,7 +36,8 @@ fn mutate_ingress(review: &mut Review<'_>, ingress: &mut Ingress) -> Result<(), 
     if review.creates()
         && !ingress.spec().has(IngressSpec::INGRESS_CLASS_NAME)
         && !ingress.metadata().annotations().contains_key("kubernetes.io/ingress.class")
-        && let Some(name) = default_name(review, &INGRESS_CLASS, &["ingressclass.kubernetes.io/is-default-class"])
+        && let Some(name) =
+            default_name(review, &INGRESS_CLASS, &["ingressclass.kubernetes.io/is-default-class"])
     {
         ingress.spec_mut().set_ingress_class_name(name);
     }
@@ -42,8 +47,10 @@ fn mutate_ingress(review: &mut Review<'_>, ingress: &mut Ingress) -> Result<(), 
 /// The newest class with one of these annotations; of equally new ones the first by name.
 fn default_name(review: &Review<'_>, kind: &Kind, marks: &[&str]) -> Option<String> {
     let classes = review.list::<PartialObjectMetadata>(kind);
-    let marked = classes.filter(|class| marks.iter().any(|mark| class.metadata().annotations().at(mark) == "true"));
-    let newest =
-        marked.min_by_key(|class| Reverse(class.metadata().creation_timestamp().as_str().map(str::to_owned)))?;
+    let marked = classes
+        .filter(|class| marks.iter().any(|mark| class.metadata().annotations().at(mark) == "true"));
+    let newest = marked.min_by_key(|class| {
+        Reverse(class.metadata().creation_timestamp().as_str().map(str::to_owned))
+    })?;
     Some(newest.metadata().name().to_owned())
 }

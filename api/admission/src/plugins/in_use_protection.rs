@@ -5,10 +5,13 @@ use api_types::meta::PartialObjectMetadata;
 
 use crate::review::{Plugin, Refusal, Review, mutating};
 
-const STORAGE_KINDS: &[&str] = &["PersistentVolume", "PersistentVolumeClaim", "VolumeAttributesClass"];
+const STORAGE_KINDS: &[&str] =
+    &["PersistentVolume", "PersistentVolumeClaim", "VolumeAttributesClass"];
 
-pub(super) const STORAGE: Plugin =
-    Plugin { mutate: mutating!(mutate), ..Plugin::new("StorageObjectInUseProtection", STORAGE_KINDS) };
+pub(super) const STORAGE: Plugin = Plugin {
+    mutate: mutating!(mutate),
+    ..Plugin::new("StorageObjectInUseProtection", STORAGE_KINDS)
+};
 pub(super) const POD_GROUPS: Plugin =
     Plugin { mutate: mutating!(mutate), ..Plugin::new("PodGroupProtection", &["PodGroup"]) };
 

@@ -16,7 +16,8 @@ fn silence(lease: &Value) -> Option<&str> {
 }
 
 fn validate(review: &mut Review<'_>, lease: &Value) -> Result<(), Refusal> {
-    let is_controller = review.user.strip_prefix("system:serviceaccount:kube-system:") == Some(CONTROLLER_NAME);
+    let is_controller =
+        review.user.strip_prefix("system:serviceaccount:kube-system:") == Some(CONTROLLER_NAME);
     require!(
         is_controller || silence(lease).is_none_or(|new| Some(new) == silence(review.old)),
         "only {CONTROLLER_NAME} may set or change the annotation {SILENT_US}"

@@ -5,7 +5,8 @@ use api_kinds::core::limit_range::LIMIT_RANGE;
 use api_kinds::pod::POD;
 use api_kinds::pod::requests::{Options, Resources, pod_limits, pod_requests};
 use api_types::core::{
-    Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod, PodSpec, ResourceRequirements,
+    Container, LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod, PodSpec,
+    ResourceRequirements,
 };
 use api_types::meta::PartialObjectMetadata;
 use api_types::quantity::Quantity;
@@ -13,7 +14,8 @@ use api_types::{Field, ListOf, View};
 
 use crate::review::{Plugin, Refusal, Review};
 
-pub(super) const PLUGIN: Plugin = Plugin { mutate, validate, ..Plugin::new("LimitRanger", &["Pod", CLAIM]) };
+pub(super) const PLUGIN: Plugin =
+    Plugin { mutate, validate, ..Plugin::new("LimitRanger", &["Pod", CLAIM]) };
 
 const CLAIM: &str = "PersistentVolumeClaim";
 /// The lists of containers that have resources, and how the annotation calls their members.
@@ -23,7 +25,8 @@ const LISTS: [(Field<PodSpec, ListOf<Container>>, &str); 2] =
 /// The ranges that bind a request.
 fn ranges(review: &Review<'_>) -> impl Iterator<Item = LimitRange> + use<> {
     let resizes = review.updates(if review.kind.is(&POD) { "resize" } else { "" });
-    let is_deleted = || PartialObjectMetadata::of(review.old).metadata().deletion_timestamp().is_present();
+    let is_deleted =
+        || PartialObjectMetadata::of(review.old).metadata().deletion_timestamp().is_present();
     let is_bound = review.creates() || (resizes && !is_deleted());
     is_bound.then(|| review.list(&LIMIT_RANGE)).into_iter().flatten()
 }
@@ -34,7 +37,9 @@ fn mutate(review: &mut Review<'_>, object: &mut Value) -> Result<(), Refusal> {
         check_size(ranges(review), pod)?;
         for range in ranges(review) {
             let limits = range.spec().limits().iter();
-            limits.filter(|limit| limit.type_() == "Container").for_each(|limit| set_defaults(limit, pod));
+            limits
+                .filter(|limit| limit.type_() == "Container")
+                .for_each(|limit| set_defaults(limit, pod));
         }
     }
     Ok(())
@@ -45,14 +50,22 @@ fn check_size(ranges: impl Iterator<Item = LimitRange>, pod: &Pod) -> Result<(),
     /// A hundred containers under a thousand amounts; a real pod has some tens.
     const PRODUCT_MAX: usize = 100_000;
     let amounts = |limit: &LimitRangeItem| {
-        let lists =
-            [limit.default(), limit.default_request(), limit.min(), limit.max(), limit.max_limit_request_ratio()];
+        let lists = [
+            limit.default(),
+            limit.default_request(),
+            limit.min(),
+            limit.max(),
+            limit.max_limit_request_ratio(),
+        ];
         1 + lists.iter().map(|list| list.len()).sum::<usize>()
     };
-    let amounts: usize = ranges.map(|range| range.spec().limits().iter().map(amounts).sum::<usize>()).sum();
+    let amounts: usize =
+        ranges.map(|range| range.spec().limits().iter().map(amounts).sum::<usize>()).sum();
     let containers = pod.spec().containers().len() + pod.spec().init_containers().len();
     if amounts.saturating_mul(containers) > PRODUCT_MAX {
-        let why = format!("{containers} containers times {amounts} amounts of LimitRanges are more than {PRODUCT_MAX}");
+        let why = format!(
+            "{containers} containers times {amounts} amounts of LimitRanges are more than {PRODUCT_MAX}"
+        );
         return Err(Refusal::Forbidden(why));
     }
     Ok(())
@@ -67,11 +80,19 @@ fn set_defaults(limit: &LimitRangeItem, pod: &mut Pod) {
                 (limit.default(), ResourceRequirements::LIMITS, "limit"),
             ] {
                 let own = container.resources().get(field);
-                let mut missing: Vec<&str> = defaults.keys().filter(|name| !own.contains_key(name)).collect();
+                let mut missing: Vec<&str> =
+                    defaults.keys().filter(|name| !own.contains_key(name)).collect();
                 if !missing.is_empty() {
                     missing.sort_unstable();
-                    container.resources_mut().entry(field).extend(missing.iter().map(|name| (name, defaults.at(name))));
-                    notes.push(format!("{} {word} for {noun} {}", missing.join(", "), container.name()));
+                    container
+                        .resources_mut()
+                        .entry(field)
+                        .extend(missing.iter().map(|name| (name, defaults.at(name))));
+                    notes.push(format!(
+                        "{} {word} for {noun} {}",
+                        missing.join(", "),
+                        container.name()
+                    ));
                 }
             }
         }
@@ -113,14 +134,23 @@ struct Consumer<'a> {
 fn consumers<'a>(kind: &str, object: &Value, noun: &'a str) -> Vec<Consumer<'a>> {
     match (kind, noun) {
         ("Pod", "Pod") => {
-            let (pod, options) = (Pod::of(object), Options { exclude_overhead: true, ..Options::default() });
-            vec![Consumer { noun, requests: pod_requests(pod, options), limits: pod_limits(pod, options) }]
+            let (pod, options) =
+                (Pod::of(object), Options { exclude_overhead: true, ..Options::default() });
+            vec![Consumer {
+                noun,
+                requests: pod_requests(pod, options),
+                limits: pod_limits(pod, options),
+            }]
         }
         ("Pod", "Container") => {
             let containers = LISTS.iter().flat_map(|(list, _)| Pod::of(object).spec().get(*list));
             let resources = containers.map(Container::resources);
             resources
-                .map(|own| Consumer { noun, requests: own.requests().into(), limits: own.limits().into() })
+                .map(|own| Consumer {
+                    noun,
+                    requests: own.requests().into(),
+                    limits: own.limits().into(),
+                })
                 .collect()
         }
         (CLAIM, CLAIM) => {
@@ -133,10 +163,13 @@ fn consumers<'a>(kind: &str, object: &Value, noun: &'a str) -> Vec<Consumer<'a>>
 
 impl Consumer<'_> {
     fn check(&self, limit: &LimitRangeItem, faults: &mut Vec<String>) {
-        let [min, max, ratios] = [limit.min(), limit.max(), limit.max_limit_request_ratio()].map(Resources::from);
+        let [min, max, ratios] =
+            [limit.min(), limit.max(), limit.max_limit_request_ratio()].map(Resources::from);
         let found = min.iter().filter_map(|(name, min)| self.below(name, min));
         let found = found.chain(max.iter().filter_map(|(name, max)| self.above(name, max)));
-        for fault in found.chain(ratios.iter().filter_map(|(name, max)| self.beyond_ratio(name, max))) {
+        for fault in
+            found.chain(ratios.iter().filter_map(|(name, max)| self.beyond_ratio(name, max)))
+        {
             if faults.len() < FAULTS_MAX && !faults.contains(&fault) {
                 faults.push(fault);
             }

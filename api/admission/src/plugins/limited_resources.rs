@@ -6,14 +6,21 @@ use api_kinds::core::resource_quota::RESOURCE_QUOTA;
 use crate::quota::{Write, check_coverage};
 use crate::review::{Operation, Plugin, Refusal, Review};
 
-pub(super) const RESOURCE_QUOTA_PLUGIN: Plugin = Plugin { validate, ..Plugin::new("ResourceQuota", &[]) };
+pub(super) const RESOURCE_QUOTA_PLUGIN: Plugin =
+    Plugin { validate, ..Plugin::new("ResourceQuota", &[]) };
 
 fn validate(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
     let (kind, is_update) = (review.kind, review.operation == Operation::Update);
-    let write = Write { kind, subresource: review.subresource, new: object, old: is_update.then_some(review.old) };
+    let write = Write {
+        kind,
+        subresource: review.subresource,
+        new: object,
+        old: is_update.then_some(review.old),
+    };
     let limited = review.settings.quota.limited_resources.iter();
-    let limited: Vec<_> =
-        limited.filter(|limited| limited.api_group == kind.group && limited.resource == kind.plural).collect();
+    let limited: Vec<_> = limited
+        .filter(|limited| limited.api_group == kind.group && limited.resource == kind.plural)
+        .collect();
     if limited.is_empty() || !(review.creates() || is_update) || !write.may_consume() {
         return Ok(());
     }

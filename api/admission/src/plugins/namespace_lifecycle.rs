@@ -9,7 +9,8 @@ use api_types::core::Namespace;
 use crate::review::{Operation, Plugin, Refusal, Review, require};
 
 pub(super) const PLUGIN: Plugin = Plugin { mutate, ..Plugin::new("NamespaceLifecycle", &[]) };
-pub(super) const EXISTS: Plugin = Plugin { validate: exists, ..Plugin::optional("NamespaceExists", &[]) };
+pub(super) const EXISTS: Plugin =
+    Plugin { validate: exists, ..Plugin::optional("NamespaceExists", &[]) };
 
 const IMMORTAL: [&str; 3] = ["default", "kube-public", "kube-system"];
 
@@ -22,7 +23,9 @@ fn mutate(review: &mut Review<'_>, _: &mut Value) -> Result<(), Refusal> {
     }
     let namespace: Namespace = review.existing(&NAMESPACE, review.namespace)?;
     // Events report how the deletion of the namespace goes on.
-    if namespace.metadata().deletion_timestamp().is_present() && review.kind.builtin_name() != "Event" {
+    if namespace.metadata().deletion_timestamp().is_present()
+        && review.kind.builtin_name() != "Event"
+    {
         return Err(Refusal::NamespaceTerminating);
     }
     Ok(())

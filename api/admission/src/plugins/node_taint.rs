@@ -11,7 +11,8 @@ pub(super) const PLUGIN: Plugin =
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 
 fn mutate(review: &mut Review<'_>, node: &mut Node) -> Result<(), Refusal> {
-    let is_own = |taint: &Taint| taint.key() == NOT_READY && taint.effect() == Some(TaintEffect::NoSchedule);
+    let is_own =
+        |taint: &Taint| taint.key() == NOT_READY && taint.effect() == Some(TaintEffect::NoSchedule);
     if review.creates() && !node.spec().taints().iter().any(is_own) {
         fill!(node, spec: { taints: [{ key: NOT_READY, effect: TaintEffect::NoSchedule }] });
     }

@@ -14,8 +14,13 @@ const CAPABILITIES: &[&str] = &[
     "SETPCAP", "SETUID", "SYS_CHROOT",
 ];
 /// Allowed values, each with the minor version that brought it.
-const SE_LINUX_TYPES: &[(&str, u32)] =
-    &[("", 0), ("container_t", 0), ("container_init_t", 0), ("container_kvm_t", 0), ("container_engine_t", 31)];
+const SE_LINUX_TYPES: &[(&str, u32)] = &[
+    ("", 0),
+    ("container_t", 0),
+    ("container_init_t", 0),
+    ("container_kvm_t", 0),
+    ("container_engine_t", 31),
+];
 const SYSCTLS: &[(&str, u32)] = &[
     ("kernel.shm_rmid_forced", 0),
     ("net.ipv4.ip_local_port_range", 0),
@@ -41,7 +46,8 @@ fn allows(standard: Standard, list: &[(&str, u32)], value: &str) -> bool {
 fn profile_annotations(pod: &Pod, prefixes: &[&str], allowed: &[&str]) -> Vec<String> {
     let mut found: Vec<String> = (pod.metadata().annotations().iter())
         .filter(|(key, profile)| {
-            prefixes.iter().any(|prefix| key.starts_with(prefix)) && !profile.starts_with("localhost/")
+            prefixes.iter().any(|prefix| key.starts_with(prefix))
+                && !profile.starts_with("localhost/")
         })
         .filter_map(|(key, profile)| Some(format!("{key}={}", other_than(Some(profile), allowed)?)))
         .collect();
@@ -53,21 +59,33 @@ pub(super) fn app_armor(pod: &Pod, _: Standard) -> Option<String> {
     let fields = Offenders::contexts(pod, &|context| {
         other_than(context.app_armor_profile().text(AppArmorProfile::TYPE), CONFINING_PROFILES)
     });
-    let annotations =
-        profile_annotations(pod, &["container.apparmor.security.beta.kubernetes.io/"], &["", "runtime/default"]);
+    let annotations = profile_annotations(
+        pod,
+        &["container.apparmor.security.beta.kubernetes.io/"],
+        &["", "runtime/default"],
+    );
     let annotated = (!annotations.is_empty()).then(|| plural("annotation", annotations.len()));
     let setters = joined(fields.iter().map(Offenders::to_string).chain(annotated), " and ")?;
-    let values = fields.iter().map(Offenders::values).chain(annotations.iter().map(|one| format!("\"{one}\"")));
+    let values = fields
+        .iter()
+        .map(Offenders::values)
+        .chain(annotations.iter().map(|one| format!("\"{one}\"")));
     Some(format!("{setters} must not set AppArmor profile type to {}", joined(values, ", ")?))
 }
 
 pub(super) fn capabilities(pod: &Pod, standard: Standard) -> Option<String> {
-    added_capabilities(pod, CAPABILITIES).filter(|_| !(standard.is_restricted() && standard.since(22)))
+    added_capabilities(pod, CAPABILITIES)
+        .filter(|_| !(standard.is_restricted() && standard.since(22)))
 }
 
 pub(super) fn added_capabilities(pod: &Pod, allowed: &[&str]) -> Option<String> {
     let found = Offenders::containers(pod, |container| {
-        container.security_context().capabilities().add().iter().filter_map(|added| other_than(Some(added), allowed))
+        container
+            .security_context()
+            .capabilities()
+            .add()
+            .iter()
+            .filter_map(|added| other_than(Some(added), allowed))
     })?;
     Some(format!("{found} must not include {} in securityContext.capabilities.add", found.values()))
 }
@@ -93,17 +111,24 @@ pub(super) fn host_ports(pod: &Pod, _: Standard) -> Option<String> {
 
 pub(super) fn probe_hosts(pod: &Pod, standard: Standard) -> Option<String> {
     let found = Offenders::containers(pod, |container| {
-        let probes = [container.liveness_probe(), container.readiness_probe(), container.startup_probe()];
+        let probes =
+            [container.liveness_probe(), container.readiness_probe(), container.startup_probe()];
         let hooks = [container.lifecycle().post_start(), container.lifecycle().pre_stop()];
         let of_probes = probes.map(|probe| [probe.http_get().host(), probe.tcp_socket().host()]);
         let of_hooks = hooks.map(|hook| [hook.http_get().host(), hook.tcp_socket().host()]);
-        of_probes.into_iter().chain(of_hooks).flatten().filter(|host| !host.is_empty()).map(Value::from)
+        of_probes
+            .into_iter()
+            .chain(of_hooks)
+            .flatten()
+            .filter(|host| !host.is_empty())
+            .map(Value::from)
     })?;
     standard.since(34).then(|| found.using("probe or lifecycle host"))
 }
 
 pub(super) fn privileged(pod: &Pod, _: Standard) -> Option<String> {
-    let found = Offenders::container_contexts(pod, &|context| offends(context.privileged() == Some(true)))?;
+    let found =
+        Offenders::container_contexts(pod, &|context| offends(context.privileged() == Some(true)))?;
     Some(format!("{found} must not set securityContext.privileged=true"))
 }
 
@@ -123,7 +148,9 @@ pub(super) fn se_linux(pod: &Pod, standard: Standard) -> Option<String> {
     };
     let user = |context: &SecurityContext| offends(!context.se_linux_options().user().is_empty());
     let role = |context: &SecurityContext| offends(!context.se_linux_options().role().is_empty());
-    let found = Offenders::contexts(pod, &|context| foreign_type(context).or(user(context)).or(role(context)))?;
+    let found = Offenders::contexts(pod, &|context| {
+        foreign_type(context).or(user(context)).or(role(context))
+    })?;
     let faults = [
         Offenders::contexts(pod, &foreign_type).map(|found| found.values_called("type")),
         Offenders::contexts(pod, &user).map(|_| "user may not be set".to_owned()),
@@ -139,7 +166,10 @@ pub(super) fn seccomp(pod: &Pod, standard: Standard) -> Option<String> {
     if standard.since(19) {
         return unconfined_seccomp(pod).filter(|_| !standard.is_restricted());
     }
-    let prefixes = ["seccomp.security.alpha.kubernetes.io/pod", "container.seccomp.security.alpha.kubernetes.io/"];
+    let prefixes = [
+        "seccomp.security.alpha.kubernetes.io/pod",
+        "container.seccomp.security.alpha.kubernetes.io/",
+    ];
     let found = profile_annotations(pod, &prefixes, &["runtime/default", "docker/default"]);
     Some(format!("forbidden {} {}", plural("annotation", found.len()), joined(found, ", ")?))
 }
@@ -157,6 +187,8 @@ pub(super) fn sysctls(pod: &Pod, standard: Standard) -> Option<String> {
 }
 
 pub(super) fn host_process(pod: &Pod, _: Standard) -> Option<String> {
-    let found = Offenders::contexts(pod, &|context| offends(context.windows_options().host_process() == Some(true)))?;
+    let found = Offenders::contexts(pod, &|context| {
+        offends(context.windows_options().host_process() == Some(true))
+    })?;
     Some(format!("{found} must not set securityContext.windowsOptions.hostProcess=true"))
 }

@@ -39,17 +39,26 @@ const RESTRICTED: &[Control] = &[
 ];
 
 /// The reason and the details of each control that a pod violates.
-pub(crate) fn violations(standard: Standard, pod: &Pod) -> impl Iterator<Item = (&'static str, String)> {
+pub(crate) fn violations(
+    standard: Standard,
+    pod: &Pod,
+) -> impl Iterator<Item = (&'static str, String)> {
     let lists: &[&[Control]] = match standard.level {
         Level::Privileged => &[],
         Level::Baseline => &[BASELINE],
         Level::Restricted => &[BASELINE, RESTRICTED],
     };
-    lists.iter().copied().flatten().filter_map(move |(reason, check)| Some((*reason, check(pod, standard)?)))
+    lists
+        .iter()
+        .copied()
+        .flatten()
+        .filter_map(move |(reason, check)| Some((*reason, check(pod, standard)?)))
 }
 
 /// The standard and all violations, as the end of a sentence; `None` for a pod that meets it.
 pub(crate) fn describe(standard: Standard, pod: &Pod) -> Option<String> {
-    let all: Vec<String> = violations(standard, pod).map(|(reason, details)| format!("{reason} ({details})")).collect();
+    let all: Vec<String> = violations(standard, pod)
+        .map(|(reason, details)| format!("{reason} ({details})"))
+        .collect();
     (!all.is_empty()).then(|| format!("PodSecurity \"{standard}\": {}", all.join(", ")))
 }

@@ -41,7 +41,10 @@ impl<'a> Offenders<'a> {
 
     /// The volumes in which `forbidden` finds a value.
     pub(super) fn volumes(pod: &'a Pod, forbidden: fn(&Volume) -> Option<Value>) -> Option<Self> {
-        Self::among("volume", pod.spec().volumes().iter().map(|volume| (volume.name(), forbidden(volume))))
+        Self::among(
+            "volume",
+            pod.spec().volumes().iter().map(|volume| (volume.name(), forbidden(volume))),
+        )
     }
 
     /// The containers in which `forbidden` finds values.
@@ -49,7 +52,10 @@ impl<'a> Offenders<'a> {
         pod: &'a Pod,
         forbidden: impl Fn(&'a Container) -> I,
     ) -> Option<Self> {
-        Self::among("container", pod::containers(pod).map(|container| (container.name(), forbidden(container))))
+        Self::among(
+            "container",
+            pod::containers(pod).map(|container| (container.name(), forbidden(container))),
+        )
     }
 
     /// The containers in whose security context `forbidden` finds a value.
@@ -86,7 +92,11 @@ impl<'a> Offenders<'a> {
 
     /// `container "a" uses hostPorts 80, 443`
     pub(super) fn using(&self, noun: &str) -> String {
-        format!("{self} {} {}", if self.names.len() == 1 { "uses" } else { "use" }, self.values_called(noun))
+        format!(
+            "{self} {} {}",
+            if self.names.len() == 1 { "uses" } else { "use" },
+            self.values_called(noun)
+        )
     }
 }
 

@@ -67,16 +67,22 @@ impl Standard {
 
     /// Takes the value of the label of a mode. A wrong one means `fallback`.
     fn set_level(&mut self, name: &str, fallback: Level) -> Result<(), &'static str> {
-        let level =
-            [Level::Privileged, Level::Baseline, Level::Restricted].into_iter().find(|level| level.name() == name);
+        let level = [Level::Privileged, Level::Baseline, Level::Restricted]
+            .into_iter()
+            .find(|level| level.name() == name);
         self.level = level.unwrap_or(fallback);
         level.map(drop).ok_or("must be one of privileged, baseline, restricted")
     }
 
     fn set_version(&mut self, version: &str) -> Result<(), &'static str> {
-        let digits = version.strip_prefix("v1.").filter(|digits| *digits == "0" || !digits.starts_with('0'));
+        let digits =
+            version.strip_prefix("v1.").filter(|digits| *digits == "0" || !digits.starts_with('0'));
         self.minor = digits.and_then(|digits| digits.parse().ok());
-        if self.minor.is_some() || version == "latest" { Ok(()) } else { Err("must be \"latest\" or \"v1.x\"") }
+        if self.minor.is_some() || version == "latest" {
+            Ok(())
+        } else {
+            Err("must be \"latest\" or \"v1.x\"")
+        }
     }
 }
 
@@ -107,7 +113,9 @@ impl Policy {
             if !MODES.contains(&key.strip_suffix("-version").unwrap_or(key)) {
                 return Err(format!("defaults.{key}: unknown field"));
             }
-            policy.set(key, value).map_err(|detail| format!("defaults.{key}: Invalid value: {value:?}: {detail}"))?;
+            policy
+                .set(key, value)
+                .map_err(|detail| format!("defaults.{key}: Invalid value: {value:?}: {detail}"))?;
         }
         Ok(policy)
     }
@@ -122,18 +130,24 @@ impl Policy {
         let has_label = |key: String| namespace.metadata().labels().contains_key(&key);
         let modes = MODES.into_iter().zip(self.standards()).filter(|(mode, standard)| {
             !standard.allows_all()
-                && (has_label(format!("{PREFIX}{mode}")) || has_label(format!("{PREFIX}{mode}-version")))
+                && (has_label(format!("{PREFIX}{mode}"))
+                    || has_label(format!("{PREFIX}{mode}-version")))
         });
         modes.map(|(mode, standard)| format!("{mode}={standard}")).collect::<Vec<_>>().join(", ")
     }
 
     /// `defaults` were checked when they were read.
     pub(crate) fn of(namespace: &Namespace, defaults: &BTreeMap<String, String>) -> Self {
-        let (mut policy, labels) = (Self::of_defaults(defaults).unwrap_or_default(), namespace.metadata().labels());
+        let (mut policy, labels) =
+            (Self::of_defaults(defaults).unwrap_or_default(), namespace.metadata().labels());
         for (key, value) in labels.iter() {
-            if let Some(Err(detail)) = key.strip_prefix(PREFIX).map(|mode| policy.set(mode, value)) {
+            if let Some(Err(detail)) = key.strip_prefix(PREFIX).map(|mode| policy.set(mode, value))
+            {
                 let value = Value::from(value);
-                let (field, message) = (format!("metadata.labels[{key}]"), format!("Invalid value: {value}: {detail}"));
+                let (field, message) = (
+                    format!("metadata.labels[{key}]"),
+                    format!("Invalid value: {value}: {detail}"),
+                );
                 policy.faults.push(Cause { reason: Reason::Invalid, field, message });
             }
         }

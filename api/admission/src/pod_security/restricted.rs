@@ -23,8 +23,9 @@ pub(super) fn privilege_escalation(pod: &Pod, standard: Standard) -> Option<Stri
     if !standard.since(8) || standard.exempts_windows(pod) {
         return None;
     }
-    let found =
-        Offenders::container_contexts(pod, &|context| offends(context.allow_privilege_escalation() != Some(false)))?;
+    let found = Offenders::container_contexts(pod, &|context| {
+        offends(context.allow_privilege_escalation() != Some(false))
+    })?;
     Some(format!("{found} must set securityContext.allowPrivilegeEscalation=false"))
 }
 
@@ -32,14 +33,17 @@ pub(super) fn capabilities(pod: &Pod, standard: Standard) -> Option<String> {
     if !standard.since(22) || standard.exempts_windows(pod) {
         return None;
     }
-    let keeping =
-        Offenders::container_contexts(pod, &|context| offends(!context.capabilities().drop().contains("ALL")));
-    let kept = keeping.map(|found| format!("{found} must set securityContext.capabilities.drop=[\"ALL\"]"));
+    let keeping = Offenders::container_contexts(pod, &|context| {
+        offends(!context.capabilities().drop().contains("ALL"))
+    });
+    let kept = keeping
+        .map(|found| format!("{found} must set securityContext.capabilities.drop=[\"ALL\"]"));
     joined(kept.into_iter().chain(added_capabilities(pod, &["NET_BIND_SERVICE"])), "; ")
 }
 
 pub(super) fn volume_types(pod: &Pod, _: Standard) -> Option<String> {
-    let found = Offenders::volumes(pod, |volume| other_than(Some(volume_type(volume)), VOLUME_TYPES))?;
+    let found =
+        Offenders::volumes(pod, |volume| other_than(Some(volume_type(volume)), VOLUME_TYPES))?;
     Some(found.using("restricted volume type"))
 }
 
@@ -53,15 +57,18 @@ pub(super) fn non_root(pod: &Pod, standard: Standard) -> Option<String> {
     if standard.exempts_user_namespace(pod) {
         return None;
     }
-    Some(match Offenders::contexts(pod, &|context| offends(context.run_as_non_root() == Some(false))) {
-        Some(found) => format!("{found} must not set securityContext.runAsNonRoot=false"),
-        None => {
-            format!(
-                "pod or {} must set securityContext.runAsNonRoot=true",
-                Offenders::without(pod, SecurityContext::RUN_AS_NON_ROOT)?
-            )
-        }
-    })
+    Some(
+        match Offenders::contexts(pod, &|context| offends(context.run_as_non_root() == Some(false)))
+        {
+            Some(found) => format!("{found} must not set securityContext.runAsNonRoot=false"),
+            None => {
+                format!(
+                    "pod or {} must set securityContext.runAsNonRoot=true",
+                    Offenders::without(pod, SecurityContext::RUN_AS_NON_ROOT)?
+                )
+            }
+        },
+    )
 }
 
 pub(super) fn root_user(pod: &Pod, standard: Standard) -> Option<String> {

@@ -80,14 +80,19 @@ impl Demand {
         Self {
             new: Usage::of(kind, new, now_us),
             old: old.map(|old| Usage::of(kind, old, now_us)),
-            unspecified: if kind.is(&POD) { Unspecified::of(Pod::of(new)) } else { Unspecified::default() },
+            unspecified: if kind.is(&POD) {
+                Unspecified::of(Pod::of(new))
+            } else {
+                Unspecified::default()
+            },
             is_status: subresource == "status",
         }
     }
 
     /// Whether a quota limits anything that the object may use. A quota binds by `status.hard`, which its controller sets.
     pub fn is_bound_by(&self, quota: &ResourceQuota) -> bool {
-        quota.status().hard().keys().any(|name| counts(self.new.kind, name)) && self.new.subject.is_under(quota)
+        quota.status().hard().keys().any(|name| counts(self.new.kind, name))
+            && self.new.subject.is_under(quota)
     }
 
     /// What the write would add to the usage of a quota, if there is room for it.
@@ -97,19 +102,27 @@ impl Demand {
             return Ok(Resources::default());
         }
         let name = quota.metadata().name();
-        let limited = || hard.iter().map(|(name, _)| name).filter(|name| counts(self.new.kind, name));
-        let lacks: Vec<String> = limited().filter_map(|name| self.unspecified.under(name)).collect();
+        let limited =
+            || hard.iter().map(|(name, _)| name).filter(|name| counts(self.new.kind, name));
+        let lacks: Vec<String> =
+            limited().filter_map(|name| self.unspecified.under(name)).collect();
         require!(lacks.is_empty(), "failed quota: {name}: must specify {}", lacks.join("; "));
         let unknown: Vec<&str> = limited().filter(|name| used.get(name).is_none()).collect();
-        require!(unknown.is_empty(), "status unknown for quota: {name}, resources: {}", unknown.join(","));
+        require!(
+            unknown.is_empty(),
+            "status unknown for quota: {name}, resources: {}",
+            unknown.join(",")
+        );
 
         let before = self.old.as_ref().map(|old| old.under(quota, hard)).unwrap_or_default();
         let requested = increase(&before, &self.new.under(quota, hard));
-        let too_large =
-            requested.iter().filter(|(name, amount)| used.get(name).map(|used| used.plus(*amount)) > hard.get(name));
+        let too_large = requested.iter().filter(|(name, amount)| {
+            used.get(name).map(|used| used.plus(*amount)) > hard.get(name)
+        });
         let exceeded: Vec<&str> = too_large.map(|(name, _)| name).collect();
         if !exceeded.is_empty() && !self.is_status {
-            let [requested, used, hard] = [&requested, used, hard].map(|list| show(list, &exceeded));
+            let [requested, used, hard] =
+                [&requested, used, hard].map(|list| show(list, &exceeded));
             return Err(Refusal::Forbidden(format!(
                 "exceeded quota: {name}, requested: {requested}, used: {used}, limited: {hard}"
             )));
@@ -124,11 +137,17 @@ impl Demand {
 }
 
 pub(super) fn increase(before: &Resources, after: &Resources) -> Resources {
-    let differences = after.iter().map(|(name, amount)| (name, amount.minus(before.get(name).unwrap_or_default())));
+    let differences = after
+        .iter()
+        .map(|(name, amount)| (name, amount.minus(before.get(name).unwrap_or_default())));
     differences.filter(|(_, difference)| difference.sign().is_gt()).collect()
 }
 
 /// `cpu=1,pods=2`
 fn show(list: &Resources, names: &[&str]) -> String {
-    names.iter().map(|name| format!("{name}={}", list.get(name).unwrap_or_default())).collect::<Vec<_>>().join(",")
+    names
+        .iter()
+        .map(|name| format!("{name}={}", list.get(name).unwrap_or_default()))
+        .collect::<Vec<_>>()
+        .join(",")
 }

@@ -25,29 +25,45 @@ pub(crate) fn check_coverage(
     if old.is_some_and(|old| increase(&of_object(kind, old, ANY_TIME_US), &used).is_empty()) {
         return Ok(());
     }
-    used.set(format!("count/{}.{}", kind.plural, kind.group).trim_end_matches('.'), Quantity::from_value(1));
+    used.set(
+        format!("count/{}.{}", kind.plural, kind.group).trim_end_matches('.'),
+        Quantity::from_value(1),
+    );
     let subject = Subject::of(kind, new);
-    let is_limited = |name: &str| limited.iter().flat_map(|one| &one.match_contains).any(|part| name.contains(part));
+    let is_limited = |name: &str| {
+        limited.iter().flat_map(|one| &one.match_contains).any(|part| name.contains(part))
+    };
     let is_covered = |name: &str| {
-        let has_limit = |quota: &&ResourceQuota| Resources::from(quota.status().hard()).get(name).is_some();
+        let has_limit =
+            |quota: &&ResourceQuota| Resources::from(quota.status().hard()).get(name).is_some();
         quotas.iter().filter(has_limit).any(|quota| subject.is_under(quota))
     };
-    let names = used.iter().filter(|(name, amount)| amount.sign().is_gt() && counts(kind, name)).map(|(name, _)| name);
-    let mut uncovered: Vec<&str> = names.filter(|name| is_limited(name) && !is_covered(name)).collect();
+    let names = used
+        .iter()
+        .filter(|(name, amount)| amount.sign().is_gt() && counts(kind, name))
+        .map(|(name, _)| name);
+    let mut uncovered: Vec<&str> =
+        names.filter(|name| is_limited(name) && !is_covered(name)).collect();
     uncovered.sort_unstable();
     require!(uncovered.is_empty(), "insufficient quota to consume: {}", uncovered.join(","));
 
     let has_quota = |wanted: &Expression| {
         let mut all = quotas.iter().flat_map(scopes::of);
-        all.any(|(scope, expression)| scope == wanted.scope_name() && subject.is_in(scope, expression))
+        all.any(|(scope, expression)| {
+            scope == wanted.scope_name() && subject.is_in(scope, expression)
+        })
     };
     let wanted = limited.iter().flat_map(|one| &one.match_scopes).map(Expression::of);
-    let uncovered = wanted.filter(|wanted| subject.is_in(wanted.scope_name(), wanted) && !has_quota(wanted));
+    let uncovered =
+        wanted.filter(|wanted| subject.is_in(wanted.scope_name(), wanted) && !has_quota(wanted));
     let uncovered: Vec<String> = uncovered.map(show).collect();
     if uncovered.is_empty() {
         return Ok(());
     }
-    Err(Refusal::Failed(format!("insufficient quota to match these scopes: [{}]", uncovered.join(" "))))
+    Err(Refusal::Failed(format!(
+        "insufficient quota to match these scopes: [{}]",
+        uncovered.join(" ")
+    )))
 }
 
 /// `{PriorityClass In [high]}`

@@ -8,14 +8,18 @@ use api_types::quantity::Quantity;
 
 /// The list of a container and the resource that a name in a quota stands for. A bare name stands for requests.
 fn split(name: &str) -> (&str, &str) {
-    name.split_once('.').filter(|(list, _)| matches!(*list, "requests" | "limits")).unwrap_or(("requests", name))
+    name.split_once('.')
+        .filter(|(list, _)| matches!(*list, "requests" | "limits"))
+        .unwrap_or(("requests", name))
 }
 
 pub(super) fn counts(name: &str) -> bool {
     match split(name) {
         (_, "cpu" | "memory" | "ephemeral-storage") => true,
         ("requests", resource) => {
-            name == "pods" || resource.starts_with("hugepages-") || (resource != name && resource.contains('/'))
+            name == "pods"
+                || resource.starts_with("hugepages-")
+                || (resource != name && resource.contains('/'))
         }
         _ => false,
     }
@@ -66,7 +70,8 @@ impl Unspecified {
         for list in [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS] {
             for resource in ["cpu", "memory"] {
                 let containers = spec.containers().iter().chain(spec.init_containers());
-                let lacking = containers.filter(|container| !container.resources().get(list).contains_key(resource));
+                let lacking = containers
+                    .filter(|container| !container.resources().get(list).contains_key(resource));
                 let mut names: Vec<&str> = lacking.map(|container| container.name()).collect();
                 names.sort_unstable();
                 if !names.is_empty() {
@@ -79,6 +84,9 @@ impl Unspecified {
 
     /// Those that lack what a quota names: `cpu for: a,b`.
     pub(super) fn under(&self, name: &str) -> Option<String> {
-        self.0.iter().find(|(lacked, _)| *lacked == split(name)).map(|(_, names)| format!("{name} for: {names}"))
+        self.0
+            .iter()
+            .find(|(lacked, _)| *lacked == split(name))
+            .map(|(_, names)| format!("{name} for: {names}"))
     }
 }

@@ -12,8 +12,15 @@ use api_types::core::{
 /// What scopes ask of an object.
 #[derive(Debug)]
 pub(super) enum Subject {
-    Pod { is_terminating: bool, is_best_effort: bool, crosses_namespaces: bool, priority_class: Text },
-    VolumeClaim { attributes_classes: [Text; 3] },
+    Pod {
+        is_terminating: bool,
+        is_best_effort: bool,
+        crosses_namespaces: bool,
+        priority_class: Text,
+    },
+    VolumeClaim {
+        attributes_classes: [Text; 3],
+    },
     Other,
 }
 
@@ -30,7 +37,8 @@ impl Subject {
                 }
             }
             "PersistentVolumeClaim" => Self::VolumeClaim {
-                attributes_classes: attributes_classes(PersistentVolumeClaim::of(object)).map(Text::from),
+                attributes_classes: attributes_classes(PersistentVolumeClaim::of(object))
+                    .map(Text::from),
             },
             _ => Self::Other,
         }
@@ -44,27 +52,31 @@ impl Subject {
     /// Whether it is within one scope.
     pub(super) fn is_in(&self, scope: Option<ResourceQuotaScope>, expression: &Expression) -> bool {
         match (self, scope) {
-            (Self::Pod { is_terminating, is_best_effort, crosses_namespaces, priority_class }, Some(scope)) => {
-                match scope {
-                    ResourceQuotaScope::Terminating => *is_terminating,
-                    ResourceQuotaScope::NotTerminating => !is_terminating,
-                    ResourceQuotaScope::BestEffort => *is_best_effort,
-                    ResourceQuotaScope::NotBestEffort => !is_best_effort,
-                    ResourceQuotaScope::PriorityClass => selects(expression, &[priority_class]),
-                    ResourceQuotaScope::CrossNamespacePodAffinity => *crosses_namespaces,
-                    ResourceQuotaScope::VolumeAttributesClass => false,
-                }
-            }
-            (Self::VolumeClaim { attributes_classes }, Some(ResourceQuotaScope::VolumeAttributesClass)) => {
-                selects(expression, &attributes_classes.each_ref().map(Text::as_str))
-            }
+            (
+                Self::Pod { is_terminating, is_best_effort, crosses_namespaces, priority_class },
+                Some(scope),
+            ) => match scope {
+                ResourceQuotaScope::Terminating => *is_terminating,
+                ResourceQuotaScope::NotTerminating => !is_terminating,
+                ResourceQuotaScope::BestEffort => *is_best_effort,
+                ResourceQuotaScope::NotBestEffort => !is_best_effort,
+                ResourceQuotaScope::PriorityClass => selects(expression, &[priority_class]),
+                ResourceQuotaScope::CrossNamespacePodAffinity => *crosses_namespaces,
+                ResourceQuotaScope::VolumeAttributesClass => false,
+            },
+            (
+                Self::VolumeClaim { attributes_classes },
+                Some(ResourceQuotaScope::VolumeAttributesClass),
+            ) => selects(expression, &attributes_classes.each_ref().map(Text::as_str)),
             _ => false,
         }
     }
 }
 
 /// The scopes of a quota, each with the expression that narrows it.
-pub(super) fn of(quota: &ResourceQuota) -> impl Iterator<Item = (Option<ResourceQuotaScope>, &Expression)> {
+pub(super) fn of(
+    quota: &ResourceQuota,
+) -> impl Iterator<Item = (Option<ResourceQuotaScope>, &Expression)> {
     let plain = quota.spec().scopes().iter().map(|scope| (scope, Expression::absent()));
     let expressions = quota.spec().scope_selector().match_expressions().iter();
     plain.chain(expressions.map(|expression| (expression.scope_name(), expression)))

@@ -4,7 +4,9 @@ use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::pod::requests::Resources;
 use api_types::View;
-use api_types::core::{PersistentVolumeClaim, Pod, ResourceQuota, Service, ServiceSpec, ServiceType};
+use api_types::core::{
+    PersistentVolumeClaim, Pod, ResourceQuota, Service, ServiceSpec, ServiceType,
+};
 use api_types::quantity::Quantity;
 use api_types::resource::{DeviceAllocationMode, ResourceClaim};
 
@@ -25,13 +27,17 @@ pub fn counts(kind: &Kind, resource: &str) -> bool {
     }
     match kind.builtin_name() {
         "Pod" => pod_usage::counts(resource),
-        "Service" => matches!(resource, "services" | "services.nodeports" | "services.loadbalancers"),
+        "Service" => {
+            matches!(resource, "services" | "services.nodeports" | "services.loadbalancers")
+        }
         "PersistentVolumeClaim" => {
             let plain = resource.split_once(BY_STORAGE_CLASS).map_or(resource, |(_, plain)| plain);
             matches!(plain, "persistentvolumeclaims" | "requests.storage")
         }
         "ResourceClaim" => resource.ends_with(BY_DEVICE_CLASS),
-        "ConfigMap" | "ReplicationController" | "ResourceQuota" | "Secret" => resource == kind.plural,
+        "ConfigMap" | "ReplicationController" | "ResourceQuota" | "Secret" => {
+            resource == kind.plural
+        }
         _ => false,
     }
 }
@@ -85,19 +91,29 @@ fn of_service(spec: &ServiceSpec) -> Resources {
     let is_balanced = spec.type_() == Some(ServiceType::LoadBalancer);
     let allocates = spec.type_() == Some(ServiceType::NodePort)
         || (is_balanced && spec.allocate_load_balancer_node_ports() != Some(false));
-    let node_ports = spec.ports().iter().map(|port| i64::from(allocates || port.node_port().unwrap_or(0) != 0)).sum();
-    let counts =
-        [("services", 1), ("services.nodeports", node_ports), ("services.loadbalancers", i64::from(is_balanced))];
+    let node_ports = spec
+        .ports()
+        .iter()
+        .map(|port| i64::from(allocates || port.node_port().unwrap_or(0) != 0))
+        .sum();
+    let counts = [
+        ("services", 1),
+        ("services.nodeports", node_ports),
+        ("services.loadbalancers", i64::from(is_balanced)),
+    ];
     counts.into_iter().map(|(name, count)| (name, Quantity::from_value(count))).collect()
 }
 
 fn of_volume_claim(claim: &PersistentVolumeClaim) -> Resources {
     // A request that is lowered after a failed expansion frees nothing until the volume is known not to grow.
     let lists = [claim.spec().resources().requests(), claim.status().allocated_resources()];
-    let size = lists.iter().filter_map(|list| list.at("storage").quantity()).max().unwrap_or_default();
+    let size =
+        lists.iter().filter_map(|list| list.at("storage").quantity()).max().unwrap_or_default();
     let bytes = if size.is_whole() { size } else { Quantity::from_value(size.value()) };
     let mut usage = Resources::default();
-    for (name, amount) in [("persistentvolumeclaims", Quantity::from_value(1)), ("requests.storage", bytes)] {
+    for (name, amount) in
+        [("persistentvolumeclaims", Quantity::from_value(1)), ("requests.storage", bytes)]
+    {
         usage.set(name, amount);
         if let Some(class) = storage_class(claim) {
             usage.set(format!("{class}{BY_STORAGE_CLASS}{name}"), amount);
@@ -110,13 +126,21 @@ fn of_volume_claim(claim: &PersistentVolumeClaim) -> Resources {
 fn of_device_claim(claim: &ResourceClaim) -> Resources {
     let mut usage = Resources::default();
     for request in claim.spec().devices().requests() {
-        let listed =
-            request.first_available().iter().map(|one| (one.device_class_name(), one.allocation_mode(), one.count()));
-        let exact =
-            request.exactly().present().map(|one| (one.device_class_name(), one.allocation_mode(), one.count()));
+        let listed = request
+            .first_available()
+            .iter()
+            .map(|one| (one.device_class_name(), one.allocation_mode(), one.count()));
+        let exact = request
+            .exactly()
+            .present()
+            .map(|one| (one.device_class_name(), one.allocation_mode(), one.count()));
         let mut largest = Resources::default();
         for (class, mode, count) in listed.chain(exact) {
-            let devices = if mode == Some(DeviceAllocationMode::All) { DEVICES_MAX } else { count.unwrap_or(0) };
+            let devices = if mode == Some(DeviceAllocationMode::All) {
+                DEVICES_MAX
+            } else {
+                count.unwrap_or(0)
+            };
             let name = format!("{class}{BY_DEVICE_CLASS}");
             largest.raise_to(&Resources::from_iter([(name, Quantity::from_value(devices))]));
         }

@@ -56,7 +56,9 @@ impl Scene {
         let mut parts = path.split('/');
         let [plural, name, subresource] = [(); 3].map(|()| parts.next().unwrap_or_default());
         let kind = kind(plural);
-        let old = self.get(kind, "", name).filter(|_| !matches!(subresource, "token" | "eviction" | "binding"));
+        let old = self
+            .get(kind, "", name)
+            .filter(|_| !matches!(subresource, "token" | "eviction" | "binding"));
         let operation = if old.is_some() { Operation::Update } else { Operation::Create };
         let (old, node, outcome) = (&old.unwrap_or_default(), self.node, Outcome::default());
         let mut review = Review {
@@ -90,10 +92,14 @@ impl Scene {
     #[track_caller]
     fn expect(&self, path: &str, object: Value, expected: &str) {
         let message = match self.send(path, object) {
-            Ok((_, mut outcome)) => outcome.permissions.pop().map(|permission| permission.refusal).unwrap_or_default(),
-            Err(Refusal::Forbidden(message) | Refusal::ForbiddenWithCause(_, message) | Refusal::Failed(message)) => {
-                message
+            Ok((_, mut outcome)) => {
+                outcome.permissions.pop().map(|permission| permission.refusal).unwrap_or_default()
             }
+            Err(
+                Refusal::Forbidden(message)
+                | Refusal::ForbiddenWithCause(_, message)
+                | Refusal::Failed(message),
+            ) => message,
             Err(other) => format!("{other:?}"),
         };
         assert!(
@@ -117,10 +123,17 @@ fn pod(mut spec: Value, mut container: Value) -> Value {
 #[test]
 fn flags_switch_plugins_on_and_off() {
     let chain = |on: &str, off: &str| Chain::new(&[on.to_owned()], &[off.to_owned()]);
-    let scene = Scene { chain: chain("AlwaysPullImages", "ServiceAccount").unwrap(), ..Scene::new() };
+    let scene =
+        Scene { chain: chain("AlwaysPullImages", "ServiceAccount").unwrap(), ..Scene::new() };
     let admitted = scene.admitted("pods/p", pod(json!({}), json!({"image": "i"})));
-    assert_eq!(admitted["spec"]["containers"], json!([{"name": "c", "image": "i", "imagePullPolicy": "Always"}]));
-    assert_eq!(chain("Priority", "Priority").unwrap_err(), ChainError::Contradiction("Priority".to_owned()));
+    assert_eq!(
+        admitted["spec"]["containers"],
+        json!([{"name": "c", "image": "i", "imagePullPolicy": "Always"}])
+    );
+    assert_eq!(
+        chain("Priority", "Priority").unwrap_err(),
+        ChainError::Contradiction("Priority".to_owned())
+    );
     assert_eq!(
         chain("Priority", "DeviceAdminAccess").unwrap_err(),
         ChainError::Unknown("DeviceAdminAccess".to_owned())
@@ -129,7 +142,8 @@ fn flags_switch_plugins_on_and_off() {
 
 #[test]
 fn always_pull_images_refuses_a_volume_that_a_webhook_changed() {
-    let scene = Scene { chain: Chain::new(&["AlwaysPullImages".to_owned()], &[]).unwrap(), ..Scene::new() };
+    let scene =
+        Scene { chain: Chain::new(&["AlwaysPullImages".to_owned()], &[]).unwrap(), ..Scene::new() };
     let volumes = json!({"volumes": [{"name": "v", "image": {"reference": "private", "pullPolicy": "Never"}}]});
     let mut admitted = scene.admitted("pods/p", pod(volumes, json!({"image": "i"})));
     assert_eq!(admitted["spec"]["volumes"][0]["image"]["pullPolicy"], "Always");

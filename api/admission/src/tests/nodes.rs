@@ -15,8 +15,10 @@ fn scene() -> Scene {
 }
 
 fn mirror(volumes: &Value) -> Value {
-    let owner = json!({"apiVersion": "v1", "kind": "Node", "name": "n", "uid": "nu", "controller": true});
-    let metadata = json!({"annotations": {"kubernetes.io/config.mirror": ""}, "ownerReferences": [owner]});
+    let owner =
+        json!({"apiVersion": "v1", "kind": "Node", "name": "n", "uid": "nu", "controller": true});
+    let metadata =
+        json!({"annotations": {"kubernetes.io/config.mirror": ""}, "ownerReferences": [owner]});
     json!({"metadata": metadata, "spec": {"nodeName": "n", "volumes": volumes}})
 }
 
@@ -44,8 +46,16 @@ fn a_node_writes_only_what_is_its_own() {
         ("pods/new", json!({}), "can only create mirror pods"),
         ("pods/new", mirror(&json!([{"hostPath": {}}])), ""),
         ("pods/new", mirror(&json!([{"secret": {"secretName": "s"}}])), "reference secrets"),
-        ("persistentvolumeclaims/c/status", json!({"status": {"phase": "Bound", "capacity": {"storage": "1"}}}), ""),
-        ("persistentvolumeclaims/c/status", json!({"status": {"phase": "Lost"}}), "fields other than"),
+        (
+            "persistentvolumeclaims/c/status",
+            json!({"status": {"phase": "Bound", "capacity": {"storage": "1"}}}),
+            "",
+        ),
+        (
+            "persistentvolumeclaims/c/status",
+            json!({"status": {"phase": "Lost"}}),
+            "fields other than",
+        ),
         ("leases/n", json!({}), "kube-node-lease"),
         ("csinodes/m", json!({}), "same name"),
         ("resourceslices/s", json!({"spec": {"nodeName": "m"}}), "same NodeName"),

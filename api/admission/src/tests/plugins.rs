@@ -49,9 +49,11 @@ fn classes_and_accounts_of_a_pod_must_agree_with_it() {
             json!({"overhead": {"podFixed": {"cpu": "1"}}, "scheduling": {"nodeSelector": {"a": "1"}}}),
         );
     let spec = &scene.admitted("pods/p", pod(json!({"runtimeClassName": "vm"}), json!({})))["spec"];
-    assert_eq!(json!([spec["priority"], spec["overhead"], spec["nodeSelector"]]), json!([7, {"cpu": "1"}, {"a": "1"}]));
-    let mounting =
-        |name| json!({"serviceAccountName": "strict", "volumes": [{"name": "v", "secret": {"secretName": name}}]});
+    assert_eq!(
+        json!([spec["priority"], spec["overhead"], spec["nodeSelector"]]),
+        json!([7, {"cpu": "1"}, {"a": "1"}])
+    );
+    let mounting = |name| json!({"serviceAccountName": "strict", "volumes": [{"name": "v", "secret": {"secretName": name}}]});
     for (spec, expected) in [
         (json!({"runtimeClassName": "x"}), "RuntimeClass \"x\" not found"),
         (json!({"runtimeClassName": "vm", "overhead": {"cpu": "2"}}), "doesn't match"),
@@ -65,7 +67,11 @@ fn classes_and_accounts_of_a_pod_must_agree_with_it() {
     ] {
         scene.expect("pods/p", pod(spec, json!({})), expected);
     }
-    scene.expect("priorityclasses/second", json!({"globalDefault": true}), "usual is already marked as default");
+    scene.expect(
+        "priorityclasses/second",
+        json!({"globalDefault": true}),
+        "usual is already marked as default",
+    );
 }
 
 #[test]
@@ -74,12 +80,21 @@ fn claims_get_the_newest_default_class_and_grow_if_it_allows() {
         let annotations = json!({"storageclass.kubernetes.io/is-default-class": "true"});
         json!({"metadata": {"annotations": annotations, "creationTimestamp": year}, "allowVolumeExpansion": grows})
     };
-    let classes =
-        || Scene::new().with("storageclasses/a", class("2020", false)).with("storageclasses/b", class("2021", true));
+    let classes = || {
+        Scene::new()
+            .with("storageclasses/a", class("2020", false))
+            .with("storageclasses/b", class("2021", true))
+    };
     let path = "persistentvolumeclaims/c";
     let metadata = json!({"name": "c", "finalizers": ["kubernetes.io/pvc-protection"]});
-    assert_eq!(classes().admitted(path, json!({})), json!({"metadata": metadata, "spec": {"storageClassName": "b"}}));
-    assert_eq!(classes().admitted(path, json!({"spec": {"storageClassName": ""}}))["spec"]["storageClassName"], "");
+    assert_eq!(
+        classes().admitted(path, json!({})),
+        json!({"metadata": metadata, "spec": {"storageClassName": "b"}})
+    );
+    assert_eq!(
+        classes().admitted(path, json!({"spec": {"storageClassName": ""}}))["spec"]["storageClassName"],
+        ""
+    );
     for (class, phase, expected) in
         [("b", "Bound", ""), ("a", "Bound", "must support resize"), ("b", "Pending", "Only bound")]
     {
@@ -92,16 +107,28 @@ fn claims_get_the_newest_default_class_and_grow_if_it_allows() {
 fn a_node_gives_its_zone_and_bounds_a_resize() {
     let labels = json!({"topology.kubernetes.io/zone": "z"});
     let scene = Scene::new()
-        .with("nodes/n", json!({"metadata": {"labels": labels}, "status": {"allocatable": {"cpu": "2"}}}))
+        .with(
+            "nodes/n",
+            json!({"metadata": {"labels": labels}, "status": {"allocatable": {"cpu": "2"}}}),
+        )
         .with("pods/p", json!({}));
-    assert_eq!(scene.admitted("pods/p/binding", json!({"target": {"name": "n"}}))["metadata"]["labels"], labels);
+    assert_eq!(
+        scene.admitted("pods/p/binding", json!({"target": {"name": "n"}}))["metadata"]["labels"],
+        labels
+    );
     for (of_pod, cpu, expected) in [
         (json!(null), "2", ""),
         (json!(null), "3", "cpu, requested: 3000, allocatable: 2000"),
-        (json!({"limits": {"cpu": "1"}}), "1", "requires features InPlacePodLevelResourcesVerticalScaling"),
+        (
+            json!({"limits": {"cpu": "1"}}),
+            "1",
+            "requires features InPlacePodLevelResourcesVerticalScaling",
+        ),
     ] {
-        let mut resized =
-            pod(json!({"nodeName": "n", "resources": of_pod}), json!({"resources": {"requests": {"cpu": cpu}}}));
+        let mut resized = pod(
+            json!({"nodeName": "n", "resources": of_pod}),
+            json!({"resources": {"requests": {"cpu": cpu}}}),
+        );
         resized["metadata"]["generation"] = 2.into();
         scene.expect("pods/p/resize", resized, expected);
     }
@@ -109,9 +136,11 @@ fn a_node_gives_its_zone_and_bounds_a_resize() {
 
 #[test]
 fn acting_for_a_signer_needs_a_permission() {
-    let object = json!({"spec": {"signerName": "example.com/a"}, "status": {"certificate": "eA=="}});
-    let scene =
-        Scene::new().with("certificatesigningrequests/r", json!({})).with("podcertificaterequests/r", json!({}));
+    let object =
+        json!({"spec": {"signerName": "example.com/a"}, "status": {"certificate": "eA=="}});
+    let scene = Scene::new()
+        .with("certificatesigningrequests/r", json!({}))
+        .with("podcertificaterequests/r", json!({}));
     for (path, expected) in [
         ("certificatesigningrequests/r", ""),
         ("certificatesigningrequests/r/approval", "not permitted to approve"),
@@ -126,13 +155,19 @@ fn acting_for_a_signer_needs_a_permission() {
 #[test]
 fn optional_plugins_act_once_they_are_enabled() {
     let service = json!({"spec": {"externalIPs": ["192.0.2.1"]}});
-    let chain = Chain::new(&["DenyServiceExternalIPs", "ExtendedResourceToleration"].map(str::to_owned), &[]).unwrap();
+    let chain = Chain::new(
+        &["DenyServiceExternalIPs", "ExtendedResourceToleration"].map(str::to_owned),
+        &[],
+    )
+    .unwrap();
     let scene = Scene { chain, ..Scene::new() }.with("services/old", service.clone());
     Scene::new().expect("services/new", service.clone(), "");
     scene.expect("services/new", service.clone(), "denied");
     scene.expect("services/old", service, "");
-    let admitted =
-        scene.admitted("pods/p", pod(json!({}), json!({"resources": {"requests": {"example.com/gpu": "1"}}})));
+    let admitted = scene.admitted(
+        "pods/p",
+        pod(json!({}), json!({"resources": {"requests": {"example.com/gpu": "1"}}})),
+    );
     assert_eq!(admitted["spec"]["tolerations"][2]["key"], "example.com/gpu");
 }
 
@@ -141,13 +176,15 @@ fn default_tolerations_have_the_seconds_of_the_flags() {
     let mut scene = Scene::new();
     scene.settings.outages = crate::settings::OutageSeconds { not_ready: 20, unreachable: 0 };
     let admitted = scene.admitted("pods/p", pod(json!({}), json!({})));
-    let seconds = |index: usize| admitted["spec"]["tolerations"][index]["tolerationSeconds"].as_i64();
+    let seconds =
+        |index: usize| admitted["spec"]["tolerations"][index]["tolerationSeconds"].as_i64();
     assert_eq!([seconds(0), seconds(1)], [Some(20), Some(0)]);
 }
 
 #[test]
 fn a_user_may_only_keep_or_remove_the_silence_of_a_lease() {
-    let silent = |us: &str| json!({"metadata": {"annotations": {"trireme.io/silent-microseconds": us}}});
+    let silent =
+        |us: &str| json!({"metadata": {"annotations": {"trireme.io/silent-microseconds": us}}});
     let scene = Scene::new().with("leases/renewed", json!({})).with("leases/silent", silent("11"));
     for (path, lease, expected) in [
         ("leases/new", silent("11"), "only pod-failover-controller"),

@@ -24,14 +24,21 @@ fn used(spec: &Value, plural: &str, object: &Value, name: &str) -> String {
 fn objects_use_resources_by_their_kind() {
     let sidecar = json!({"restartPolicy": "Always", "resources": {"requests": {"cpu": "1"}}});
     let finished = json!({"status": {"phase": "Failed"}});
-    let claim = json!({"spec": {"storageClassName": "a", "resources": {"requests": {"storage": "1Gi"}}}});
-    let options = json!([{"deviceClassName": "a", "count": 2}, {"deviceClassName": "a", "count": 3}]);
+    let claim =
+        json!({"spec": {"storageClassName": "a", "resources": {"requests": {"storage": "1Gi"}}}});
+    let options =
+        json!([{"deviceClassName": "a", "count": 2}, {"deviceClassName": "a", "count": 3}]);
     for (plural, object, name, expected) in [
         ("pods", pod(json!({"overhead": {"cpu": "100m"}}), cpu("1")), "requests.cpu", "1100m"),
         ("pods", pod(json!({"initContainers": [sidecar, cpu("3")]}), cpu("1")), "cpu", "4"),
         ("pods", pod(json!({"initContainers": [cpu("3"), sidecar]}), cpu("1")), "cpu", "3"),
         ("pods", pod(cpu("5"), cpu("1")), "cpu", "5"),
-        ("pods", pod(json!({}), json!({"resources": {"requests": {"a.io/gpu": "2"}}})), "requests.a.io/gpu", "2"),
+        (
+            "pods",
+            pod(json!({}), json!({"resources": {"requests": {"a.io/gpu": "2"}}})),
+            "requests.a.io/gpu",
+            "2",
+        ),
         ("pods", finished.clone(), "pods", "0"),
         ("pods", finished, "count/pods", "1"),
         ("pods", json!({"metadata": {"deletionTimestamp": "1969-01-01T00:00:00Z"}}), "pods", "0"),
@@ -41,8 +48,18 @@ fn objects_use_resources_by_their_kind() {
             "pods",
             "1",
         ),
-        ("services", json!({"spec": {"type": "LoadBalancer", "ports": [{}, {}]}}), "services.nodeports", "2"),
-        ("persistentvolumeclaims", claim.clone(), "a.storageclass.storage.k8s.io/requests.storage", "1Gi"),
+        (
+            "services",
+            json!({"spec": {"type": "LoadBalancer", "ports": [{}, {}]}}),
+            "services.nodeports",
+            "2",
+        ),
+        (
+            "persistentvolumeclaims",
+            claim.clone(),
+            "a.storageclass.storage.k8s.io/requests.storage",
+            "1Gi",
+        ),
         ("persistentvolumeclaims", claim, "b.storageclass.storage.k8s.io/requests.storage", "0"),
         (
             "resourceclaims",
@@ -61,7 +78,8 @@ fn objects_use_resources_by_their_kind() {
 #[test]
 fn a_resize_counts_until_the_node_refuses_it() {
     let mut pod = pod(json!({}), cpu("4"));
-    pod["status"] = json!({"containerStatuses": [{"name": "c", "allocatedResources": {"cpu": "5"}}]});
+    pod["status"] =
+        json!({"containerStatuses": [{"name": "c", "allocatedResources": {"cpu": "5"}}]});
     assert_eq!(used(&json!({}), "pods", &pod, "cpu"), "5");
     pod["status"]["containerStatuses"][0]["allocatedResources"]["cpu"] = "1".into();
     assert_eq!(used(&json!({}), "pods", &pod, "cpu"), "4");
@@ -86,7 +104,8 @@ fn scopes_narrow_a_quota() {
 
 #[test]
 fn a_write_is_charged_what_it_adds() {
-    let quota = json!({"metadata": {"name": "q"}, "status": {"hard": {"cpu": "4"}, "used": {"cpu": "3"}}});
+    let quota =
+        json!({"metadata": {"name": "q"}, "status": {"hard": {"cpu": "4"}, "used": {"cpu": "3"}}});
     for (old, new, expected) in [
         (None, cpu("1"), r#"{"cpu":"4"}"#),
         (None, cpu("2"), "exceeded quota: q, requested: cpu=2, used: cpu=3, limited: cpu=4"),
@@ -95,7 +114,8 @@ fn a_write_is_charged_what_it_adds() {
         (Some(cpu("2")), cpu("1"), ""),
     ] {
         let (old, new) = (old.map(|old| pod(json!({}), old)), &pod(json!({}), new));
-        let demand = Demand::of(&Write { kind: kind("pods"), subresource: "", new, old: old.as_ref() }, 0);
+        let demand =
+            Demand::of(&Write { kind: kind("pods"), subresource: "", new, old: old.as_ref() }, 0);
         let account = Account::of(View::of(&quota));
         let outcome = match demand.price(&account) {
             Err(Refusal::Forbidden(message)) => message,

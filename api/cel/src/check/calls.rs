@@ -23,7 +23,9 @@ impl Checker<'_> {
             ("has", [expr @ Expr { form: Form::Select { field, is_optional: false }, .. }]) => {
                 self.select(expr, field, Access::Presence)
             }
-            ("has", [other]) => Err(Issue::new(other.at, "invalid argument to has() macro").of(Pass::Macros)),
+            ("has", [other]) => {
+                Err(Issue::new(other.at, "invalid argument to has() macro").of(Pass::Macros))
+            }
             _ => {
                 let arguments = self.arguments(name, false, operands)?;
                 self.call(at, name, false, arguments)
@@ -32,12 +34,17 @@ impl Checker<'_> {
     }
 
     pub(super) fn method(&mut self, at: usize, name: &str, operands: &[Expr]) -> Checked {
-        let qualified = operands[0].qualified_name().map(|namespace| format!("{namespace}.{name}")).unwrap_or_default();
+        let qualified = operands[0]
+            .qualified_name()
+            .map(|namespace| format!("{namespace}.{name}"))
+            .unwrap_or_default();
         match operands {
             [_, variable, value, body] if qualified == "cel.bind" && self.offers(&qualified) => {
                 self.bind(variable, value, body)
             }
-            [_, arguments @ ..] if !library::overloads(&qualified).is_empty() && self.offers(&qualified) => {
+            [_, arguments @ ..]
+                if !library::overloads(&qualified).is_empty() && self.offers(&qualified) =>
+            {
                 self.function(at, &qualified, arguments)
             }
             _ => self.expand(at, name, operands).unwrap_or_else(|| {
@@ -63,27 +70,44 @@ impl Checker<'_> {
 
     /// Compares the clauses of a literal format with the literal list that was checked last.
     fn check_format(&self, at: usize, operands: &[Expr]) -> Checked<()> {
-        let [Expr { form: Form::Literal(Val::String(format)), .. }, list @ Expr { form: Form::List, .. }] = operands
+        let [
+            Expr { form: Form::Literal(Val::String(format)), .. },
+            list @ Expr { form: Form::List, .. },
+        ] = operands
         else {
             return Ok(());
         };
         library::check_clauses(format, &self.listed).map_err(|(position, why)| {
-            Issue::new(position.map_or(at, |position| list.operands[position].at), why).of(Pass::Literals)
+            Issue::new(position.map_or(at, |position| list.operands[position].at), why)
+                .of(Pass::Literals)
         })
     }
 
-    fn arguments(&mut self, function: &str, is_method: bool, operands: &[Expr]) -> Checked<Vec<Typed>> {
+    fn arguments(
+        &mut self,
+        function: &str,
+        is_method: bool,
+        operands: &[Expr],
+    ) -> Checked<Vec<Typed>> {
         let was_in_format = self.is_in_format;
         self.is_in_format |= function == "format";
         let mut arguments = Vec::new();
         for (position, operand) in operands.iter().enumerate() {
             let mut argument = self.check(operand);
-            let invalid = || Issue::new(operand.at, format!("invalid {function} argument")).of(Pass::Literals);
+            let invalid = || {
+                Issue::new(operand.at, format!("invalid {function} argument")).of(Pass::Literals)
+            };
             if let Form::Literal(Val::String(text)) = &operand.form {
                 match (function, position) {
-                    ("duration", 0) if api_duration::parse_ns(text).is_none() => return Err(invalid()),
-                    ("timestamp", 0) if time::parse_timestamp(text).is_none() => return Err(invalid()),
-                    ("timestamp", 0) if self.env.is_strict && text.contains(['t', 'z', ' ']) => return Err(invalid()),
+                    ("duration", 0) if api_duration::parse_ns(text).is_none() => {
+                        return Err(invalid());
+                    }
+                    ("timestamp", 0) if time::parse_timestamp(text).is_none() => {
+                        return Err(invalid());
+                    }
+                    ("timestamp", 0) if self.env.is_strict && text.contains(['t', 'z', ' ']) => {
+                        return Err(invalid());
+                    }
                     ("matches" | "find" | "findAll", 1) => match self.pattern(text) {
                         Ok(pattern) => argument.plan = Plan::Constant(pattern),
                         Err(_) if function == "matches" && is_method => return Err(invalid()),
@@ -109,7 +133,13 @@ impl Checker<'_> {
         Ok(Val::Pattern(compile_regex(source)?.into(), source.len()))
     }
 
-    pub(super) fn call(&mut self, at: usize, name: &str, is_method: bool, arguments: Vec<Typed>) -> Checked {
+    pub(super) fn call(
+        &mut self,
+        at: usize,
+        name: &str,
+        is_method: bool,
+        arguments: Vec<Typed>,
+    ) -> Checked {
         let (declared, is_strict) = (library::overloads(name), self.env.is_strict);
         if declared.is_empty() || !self.offers(name) {
             return Err(undeclared(at, name));
@@ -117,15 +147,19 @@ impl Checker<'_> {
         let types: Vec<Type> = arguments.iter().map(|argument| argument.ty.clone()).collect();
         // Kubernetes has `sign` as a function only.
         let is_withheld = is_strict && is_method && name == "sign";
-        let styled = declared.iter().filter(|overload| overload.is_method == is_method && !is_withheld);
-        let (overloads, results): (Vec<_>, Vec<_>) =
-            styled.filter_map(|overload| Some((overload, overload.result_for(&types, is_strict)?))).unzip();
-        let ty =
-            results.into_iter().reduce(|a, b| if a.name() == b.name() && a.is_compatible(&b) { a } else { Type::Dyn });
+        let styled =
+            declared.iter().filter(|overload| overload.is_method == is_method && !is_withheld);
+        let (overloads, results): (Vec<_>, Vec<_>) = styled
+            .filter_map(|overload| Some((overload, overload.result_for(&types, is_strict)?)))
+            .unzip();
+        let ty = results
+            .into_iter()
+            .reduce(|a, b| if a.name() == b.name() && a.is_compatible(&b) { a } else { Type::Dyn });
         let ty = ty.ok_or_else(|| no_overload(at, name, is_method, &types))?;
         let estimate = self.estimate_call(name, &overloads, &arguments);
         let plans: Vec<Plan> = arguments.into_iter().map(|argument| argument.plan).collect();
-        let converted = if CONVERSIONS.contains(&name) { self.convert(&overloads, &plans) } else { None };
+        let converted =
+            if CONVERSIONS.contains(&name) { self.convert(&overloads, &plans) } else { None };
         Ok(Typed::new(converted.map_or(Plan::Call(overloads, plans), Plan::Constant), ty, estimate))
     }
 
@@ -137,7 +171,11 @@ impl Checker<'_> {
         match arguments {
             [only] if name == "dyn" => only.estimate.handed_on(cost),
             [a, b] if overloads.iter().any(|overload| overload.price == Price::Append) => {
-                Estimate { size, entries: a.estimate.shared_entries(&b.estimate), ..Estimate::costing(cost) }
+                Estimate {
+                    size,
+                    entries: a.estimate.shared_entries(&b.estimate),
+                    ..Estimate::costing(cost)
+                }
             }
             _ => Estimate { size, ..Estimate::costing(cost) },
         }

@@ -93,8 +93,12 @@ impl Checker<'_> {
             (Type::List(..) | Type::Map(..), Step::Item) => Some(ty.item()),
             (Type::Map(key, _), Step::Key) => Some(&**key),
             // The schema knows `namespace` as `__namespace__` only.
-            (Type::Object(_, fields), Step::Field(name)) if !RESERVED.contains(&name) => fields.get(&*unescape(name)),
-            (Type::Map(_, value), Step::Field(_)) if self.env.is_for_devices && *value.bare() == Type::Dyn => {
+            (Type::Object(_, fields), Step::Field(name)) if !RESERVED.contains(&name) => {
+                fields.get(&*unescape(name))
+            }
+            (Type::Map(_, value), Step::Field(_))
+                if self.env.is_for_devices && *value.bare() == Type::Dyn =>
+            {
                 Some(&**value)
             }
             _ => None,
@@ -105,7 +109,11 @@ impl Checker<'_> {
     /// What prices need to know of an argument.
     pub(super) fn bounds<'t>(&self, argument: &'t Typed) -> Bounds<'t> {
         let Estimate { size, origin, .. } = &argument.estimate;
-        let item_size = if let Origin::Declared(_) = origin { self.below(origin, Step::Item).size() } else { None };
+        let item_size = if let Origin::Declared(_) = origin {
+            self.below(origin, Step::Item).size()
+        } else {
+            None
+        };
         let constant = if let Plan::Constant(value) = &argument.plan { Some(value) } else { None };
         Bounds { ty: &argument.ty, size: *size, item_size, constant }
     }
@@ -115,7 +123,10 @@ impl Checker<'_> {
 pub(super) fn is_scalar(ty: &Type) -> bool {
     match ty.bare() {
         Type::Optional(value) => is_scalar(value),
-        other => matches!(other, Type::Bool | Type::Int | Type::Uint | Type::Double | Type::Duration | Type::Timestamp),
+        other => matches!(
+            other,
+            Type::Bool | Type::Int | Type::Uint | Type::Double | Type::Duration | Type::Timestamp
+        ),
     }
 }
 

@@ -29,23 +29,32 @@ pub(super) fn constant(value: Val<'static>) -> Typed {
         Val::Bytes(bytes) => (Type::Bytes, bytes.len()),
         _ => (Type::Dyn, 1),
     };
-    Typed::new(Plan::Constant(value), ty, Estimate { size: Some(size as u64), ..Estimate::default() })
+    Typed::new(
+        Plan::Constant(value),
+        ty,
+        Estimate { size: Some(size as u64), ..Estimate::default() },
+    )
 }
 
 fn constants(plans: &[Plan]) -> Option<Vec<Val<'static>>> {
-    plans.iter().map(|plan| if let Plan::Constant(value) = plan { Some(value.clone()) } else { None }).collect()
+    plans
+        .iter()
+        .map(|plan| if let Plan::Constant(value) = plan { Some(value.clone()) } else { None })
+        .collect()
 }
 
 impl Checker<'_> {
     pub(super) fn list(&mut self, items: &[Expr]) -> Checked {
-        let Elements { plans, types, common, cost, size_max } = self.homogeneous(&mut items.iter())?;
+        let Elements { plans, types, common, cost, size_max } =
+            self.homogeneous(&mut items.iter())?;
         self.listed = types;
         let estimate = Estimate {
             size: Some(items.len() as u64),
             entries: Some(Entries { key: 1, value: size_max, is_list: true }),
             ..Estimate::costing(total([cost, LIST_COST]))
         };
-        let plan = constants(&plans).map_or(Plan::List(plans), |items| Plan::Constant(Val::from_iter(items)));
+        let plan = constants(&plans)
+            .map_or(Plan::List(plans), |items| Plan::Constant(Val::from_iter(items)));
         Ok(Typed::new(plan, Type::list(common), estimate))
     }
 
@@ -58,7 +67,9 @@ impl Checker<'_> {
             ..Estimate::costing(total([keys.cost, values.cost, MAP_COST]))
         };
         let known = constants(&keys.plans).zip(constants(&values.plans));
-        let plan = match known.map(|(keys, values)| Map::literal(keys.into_iter().zip(values).collect())) {
+        let plan = match known
+            .map(|(keys, values)| Map::literal(keys.into_iter().zip(values).collect()))
+        {
             Some(Ok(map)) => Plan::Constant(map),
             _ => Plan::Map(keys.plans.into_iter().zip(values.plans).collect()),
         };
@@ -67,7 +78,9 @@ impl Checker<'_> {
 
     /// The fields of an `Object` are checked when it is applied: one expression serves several kinds.
     pub(super) fn object(&mut self, expr: &Expr, name: &str) -> Checked {
-        if !self.env.has_constructors || !(matches!(name, "JSONPatch" | "Object") || name.starts_with("Object.")) {
+        if !self.env.has_constructors
+            || !(matches!(name, "JSONPatch" | "Object") || name.starts_with("Object."))
+        {
             return Err(undeclared(expr.at, name));
         }
         let (mut fields, mut cost) = (Vec::new(), MAP_COST);
@@ -75,7 +88,9 @@ impl Checker<'_> {
             let Form::Literal(Val::String(field)) = &key.form else { continue };
             let value = match (name, field.as_str()) {
                 ("JSONPatch", "op" | "path" | "from") => self.check_as(value, &Type::String),
-                ("JSONPatch", other) if other != "value" => return Err(undefined_field(key.at, other)),
+                ("JSONPatch", other) if other != "value" => {
+                    return Err(undefined_field(key.at, other));
+                }
                 _ => self.check(value),
             };
             cost = total([cost, value.estimate.cost]);
@@ -92,16 +107,29 @@ impl Checker<'_> {
 
     /// Checks expressions that must be of one type. In a new expression `dyn` is a type like any other for this.
     fn homogeneous(&mut self, exprs: &mut dyn Iterator<Item = &Expr>) -> Checked<Elements> {
-        let mut all = Elements { plans: Vec::new(), types: Vec::new(), common: Type::Unbound, cost: 0, size_max: 0 };
+        let mut all = Elements {
+            plans: Vec::new(),
+            types: Vec::new(),
+            common: Type::Unbound,
+            cost: 0,
+            size_max: 0,
+        };
         for expr in exprs {
             let Typed { plan, ty, estimate } = self.check(expr);
-            let fits = if self.env.is_strict { all.common.is_same(&ty) } else { all.common.is_compatible(&ty) };
+            let fits = if self.env.is_strict {
+                all.common.is_same(&ty)
+            } else {
+                all.common.is_compatible(&ty)
+            };
             all.common = match (fits, self.is_in_format) {
                 (true, _) => all.common.join(&ty),
                 (false, true) => Type::Dyn,
-                (false, false) => return Err(mismatch(expr.at, &all.common, &ty).of(Pass::Literals)),
+                (false, false) => {
+                    return Err(mismatch(expr.at, &all.common, &ty).of(Pass::Literals));
+                }
             };
-            (all.cost, all.size_max) = (total([all.cost, estimate.cost]), all.size_max.max(estimate.size_max()));
+            (all.cost, all.size_max) =
+                (total([all.cost, estimate.cost]), all.size_max.max(estimate.size_max()));
             all.plans.push(plan);
             all.types.push(ty);
         }

@@ -15,7 +15,9 @@ impl Checker<'_> {
         let (target, arguments) = operands.split_first()?;
         let (fold, variables) = match (name, arguments.len()) {
             ("or" | "orValue", 1) => return Some(self.fallback(at, name, target, &arguments[0])),
-            ("optMap" | "optFlatMap", 2) => return Some(self.optional_map(name == "optFlatMap", target, arguments)),
+            ("optMap" | "optFlatMap", 2) => {
+                return Some(self.optional_map(name == "optFlatMap", target, arguments));
+            }
             ("sortBy", 2) => return Some(self.sort_by(at, target, arguments)),
             ("all", count @ (2 | 3)) => (Fold::All, count - 1),
             ("exists", count @ (2 | 3)) => (Fold::Exists, count - 1),
@@ -52,28 +54,55 @@ impl Checker<'_> {
             Type::Dyn => (Type::Dyn, Type::Dyn),
             ty => {
                 let why = "cannot be range of a comprehension (must be list, map, or dynamic)";
-                return Err(Issue::new(variables[0].at, format!("expression of type '{ty}' {why}")));
+                return Err(Issue::new(
+                    variables[0].at,
+                    format!("expression of type '{ty}' {why}"),
+                ));
             }
         };
-        let is_list = range.estimate.entries.map_or(matches!(range.ty.bare(), Type::List(..)), |known| known.is_list);
+        let is_list = range
+            .estimate
+            .entries
+            .map_or(matches!(range.ty.bare(), Type::List(..)), |known| known.is_list);
         if let [first, second] = variables {
             if self.env.is_strict
-                && let Some(name) = first.qualified_name().filter(|name| Some(name) == second.qualified_name().as_ref())
+                && let Some(name) = first
+                    .qualified_name()
+                    .filter(|name| Some(name) == second.qualified_name().as_ref())
             {
-                return Err(Issue::new(second.at, format!("duplicate variable name: {name}")).of(Pass::Macros));
+                return Err(Issue::new(second.at, format!("duplicate variable name: {name}"))
+                    .of(Pass::Macros));
             }
-            self.declare_entry(first, key.clone(), range, if is_list { Step::Index } else { Step::Key })?;
+            self.declare_entry(
+                first,
+                key.clone(),
+                range,
+                if is_list { Step::Index } else { Step::Key },
+            )?;
             self.declare_entry(second, range.ty.item().clone(), range, Step::Item)?;
         } else {
-            self.declare_entry(&variables[0], single, range, if is_list { Step::Item } else { Step::Key })?;
+            self.declare_entry(
+                &variables[0],
+                single,
+                range,
+                if is_list { Step::Item } else { Step::Key },
+            )?;
         }
         Ok(key)
     }
 
-    fn declare_entry(&mut self, variable: &Expr, ty: Type, range: &Typed, step: Step<'_>) -> Checked<()> {
+    fn declare_entry(
+        &mut self,
+        variable: &Expr,
+        ty: Type,
+        range: &Typed,
+        step: Step<'_>,
+    ) -> Checked<()> {
         let mut estimate = Estimate::at(self.below(&range.estimate.origin, step), 0);
-        let built =
-            range.estimate.entries.map(|known| if matches!(step, Step::Item) { known.value } else { known.key });
+        let built = range
+            .estimate
+            .entries
+            .map(|known| if matches!(step, Step::Item) { known.value } else { known.key });
         estimate.size = estimate.size.or(built.filter(|_| !is_scalar(&ty)));
         self.declare(variable, ty, estimate)
     }
@@ -113,8 +142,9 @@ impl Checker<'_> {
             ..Estimate::costing(total([range.estimate.cost, frame, round.saturating_mul(rounds)]))
         };
         let (is_paired, filter) = (variables.len() == 2, filter.map(|filter| filter.plan));
-        let plan =
-            Plan::Comprehension(Comprehension { fold, range: range.plan, is_paired, filter, body: body.plan }.into());
+        let plan = Plan::Comprehension(
+            Comprehension { fold, range: range.plan, is_paired, filter, body: body.plan }.into(),
+        );
         Ok(Typed::new(plan, ty, estimate))
     }
 
@@ -129,7 +159,8 @@ impl Checker<'_> {
 
     fn sort_by(&mut self, at: usize, list: &Expr, arguments: &[Expr]) -> Checked {
         let list = self.check(list);
-        let local = Local { name: "@list".into(), ty: list.ty.clone(), estimate: list.estimate.clone() };
+        let local =
+            Local { name: "@list".into(), ty: list.ty.clone(), estimate: list.estimate.clone() };
         let (range, target) = (local.read(0), local.read(0));
         self.locals.push(local);
         let keys = self.comprehension(Fold::List, range, &arguments[..1], None, &arguments[1])?;
@@ -144,8 +175,11 @@ impl Checker<'_> {
         let is_open = self.env.is_strict && *optional.ty.bare() == Type::Dyn;
         let ty = if is_open { Type::Unbound } else { optional.ty.item().clone() };
         let value = Typed::new(Plan::Local(0), ty, Estimate::default());
-        let present = if name == "or" { self.call(at, "optional.of", false, vec![value])? } else { value };
-        if !optional.ty.is_compatible(&Type::optional(Type::Dyn)) || !present.ty.fits(&other.ty, self.env.is_strict) {
+        let present =
+            if name == "or" { self.call(at, "optional.of", false, vec![value])? } else { value };
+        if !optional.ty.is_compatible(&Type::optional(Type::Dyn))
+            || !present.ty.fits(&other.ty, self.env.is_strict)
+        {
             return Err(no_overload(at, name, true, &[optional.ty, other.ty]));
         }
         let estimate = Estimate::costing(total([optional.estimate.cost, other.estimate.cost, 1]));
@@ -167,13 +201,15 @@ impl Checker<'_> {
         // cel-go expands it to `hasValue()` and a binding of `value()`, and so evaluates the optional twice.
         let read = total([optional.estimate.cost, 1]);
         let estimate = Estimate::costing(total([read, read, LIST_COST, body.estimate.cost]));
-        let plan = Plan::Unwrap([optional.plan, body.plan, Plan::Constant(Val::Optional(None))].into());
+        let plan =
+            Plan::Unwrap([optional.plan, body.plan, Plan::Constant(Val::Optional(None))].into());
         Ok(Typed::new(plan, body.ty, estimate))
     }
 }
 
 /// cel-go binds a variable by a loop over an empty list.
 fn bound(value: Typed, body: Typed) -> Typed {
-    let estimate = body.estimate.handed_on(total([LIST_COST, value.estimate.cost, body.estimate.cost]));
+    let estimate =
+        body.estimate.handed_on(total([LIST_COST, value.estimate.cost, body.estimate.cost]));
     Typed::new(Plan::Bind([value.plan, body.plan].into()), body.ty, estimate)
 }

@@ -16,18 +16,29 @@ impl Checker<'_> {
         if let Some(name) = expr.qualified_name()
             && let Some(variable) = self.resolve(expr.at, &name)?
         {
-            return Ok(if access == Access::Presence { constant(Val::Bool(true)) } else { variable });
+            return Ok(if access == Access::Presence {
+                constant(Val::Bool(true))
+            } else {
+                variable
+            });
         }
         let container = self.check(&expr.operands[0]);
         let (key, ty) = match content(&container.ty) {
             Type::Object(_, fields) => fields
                 .get_key_value(&*unescape(field))
                 .filter(|(name, _)| {
-                    !self.env.is_strict || RESERVED.contains(&field.as_str()) || escape(name) == field.as_str()
+                    !self.env.is_strict
+                        || RESERVED.contains(&field.as_str())
+                        || escape(name) == field.as_str()
                 })
                 .ok_or_else(|| undefined_field(expr.at, field))?,
             ty @ (Type::Map(..) | Type::Dyn) => (field, ty.item()),
-            ty => return Err(Issue::new(expr.at, format!("type '{ty}' does not support field selection"))),
+            ty => {
+                return Err(Issue::new(
+                    expr.at,
+                    format!("type '{ty}' does not support field selection"),
+                ));
+            }
         };
         let Estimate { cost, origin, .. } = &container.estimate;
         let estimate = match access {
@@ -35,10 +46,14 @@ impl Checker<'_> {
             Access::Optional => Estimate::costing(total([*cost, 1])),
             Access::Required => {
                 let is_charged = matches!(container.ty.bare(), Type::Map(..) | Type::Object(..));
-                Estimate::at(self.below(origin, Step::Field(field)), total([*cost, is_charged.into()]))
+                Estimate::at(
+                    self.below(origin, Step::Field(field)),
+                    total([*cost, is_charged.into()]),
+                )
             }
         };
-        let (key, ty) = (Plan::Constant(Val::String(key.clone())), result(&container.ty, ty.clone(), access));
+        let (key, ty) =
+            (Plan::Constant(Val::String(key.clone())), result(&container.ty, ty.clone(), access));
         Ok(Typed::new(Plan::Member([container.plan, key].into(), access), ty, estimate))
     }
 
@@ -58,10 +73,13 @@ impl Checker<'_> {
                 return Err(no_overload(expr.at, name, false, &[container.ty.clone(), key.ty]));
             }
         };
-        let mut estimate = Estimate::costing(total([container.estimate.cost, key.estimate.cost, 1]));
+        let mut estimate =
+            Estimate::costing(total([container.estimate.cost, key.estimate.cost, 1]));
         if access == Access::Required && !is_optional {
-            estimate = Estimate::at(self.below(&container.estimate.origin, Step::Item), estimate.cost);
-            estimate.size = container.estimate.entries.map(|entries| entries.value).or(estimate.size);
+            estimate =
+                Estimate::at(self.below(&container.estimate.origin, Step::Item), estimate.cost);
+            estimate.size =
+                container.estimate.entries.map(|entries| entries.value).or(estimate.size);
         }
         Ok(Typed::new(Plan::Member([container.plan, key.plan].into(), access), ty, estimate))
     }

@@ -49,7 +49,9 @@ impl Env {
     /// The environment of a schema's rules: `self` and `oldSelf`.
     pub fn of_rules(ty: &Type, is_old_optional: bool) -> Self {
         let old = if is_old_optional { Type::optional(ty.clone()) } else { ty.clone() };
-        Self { root: Some(ty.clone()), ..Self::new() }.variable("self", ty.clone()).variable("oldSelf", old)
+        Self { root: Some(ty.clone()), ..Self::new() }
+            .variable("self", ty.clone())
+            .variable("oldSelf", old)
     }
 
     /// The environment of a device selector.
@@ -94,7 +96,9 @@ impl Env {
     pub fn compile(&self, source: &str) -> Result<Program, CompileError> {
         match self.compile_once(source) {
             // Strict inference is not always the narrower one, and all that it lets in must run.
-            Err(error) if !self.is_strict => self.clone().strict().compile_once(source).map_err(|_| error),
+            Err(error) if !self.is_strict => {
+                self.clone().strict().compile_once(source).map_err(|_| error)
+            }
             result => result,
         }
     }
@@ -110,7 +114,8 @@ impl Env {
             issues: Vec::new(),
             failure: None,
         };
-        let expr = syntax::parse(source, self.is_strict).map_err(|issue| Issue::report(vec![issue], source))?;
+        let expr = syntax::parse(source, self.is_strict)
+            .map_err(|issue| Issue::report(vec![issue], source))?;
         let Typed { plan, ty, estimate } = checker.check(&expr);
         if !checker.issues.is_empty() {
             return Err(Issue::report(checker.issues, source));
@@ -150,7 +155,11 @@ struct Local {
 
 impl Local {
     fn read(&self, depth: usize) -> Typed {
-        Typed::new(Plan::Local(depth), self.ty.clone(), Estimate { cost: 1, ..self.estimate.clone() })
+        Typed::new(
+            Plan::Local(depth),
+            self.ty.clone(),
+            Estimate { cost: 1, ..self.estimate.clone() },
+        )
     }
 }
 
@@ -197,7 +206,9 @@ impl Checker<'_> {
     fn check_form(&mut self, expr: &Expr) -> Checked {
         match &expr.form {
             Form::Literal(value) => Ok(literals::constant(value.clone())),
-            Form::Identifier(name) => self.resolve(expr.at, name)?.ok_or_else(|| undeclared(expr.at, name)),
+            Form::Identifier(name) => {
+                self.resolve(expr.at, name)?.ok_or_else(|| undeclared(expr.at, name))
+            }
             Form::Select { field, is_optional } => self.select(expr, field, access(*is_optional)),
             Form::Index { is_optional } => self.index(expr, access(*is_optional)),
             Form::Call(name) => self.function(expr.at, name, &expr.operands),
@@ -213,13 +224,19 @@ impl Checker<'_> {
 
     fn check_as(&mut self, expr: &Expr, expected: &Type) -> Typed {
         let typed = self.check(expr);
-        if typed.ty.is_compatible(expected) { typed } else { self.fault(mismatch(expr.at, expected, &typed.ty)) }
+        if typed.ty.is_compatible(expected) {
+            typed
+        } else {
+            self.fault(mismatch(expr.at, expected, &typed.ty))
+        }
     }
 
     /// The variable or type that has a name, which may have dots.
     fn resolve(&mut self, at: usize, name: &str) -> Checked<Option<Typed>> {
         let root = name.split('.').next().unwrap_or(name);
-        if let Some((depth, local)) = self.locals.iter().rev().enumerate().find(|(_, local)| local.name == root) {
+        if let Some((depth, local)) =
+            self.locals.iter().rev().enumerate().find(|(_, local)| local.name == root)
+        {
             return Ok((root == name).then(|| local.read(depth)));
         }
         // Kubernetes gives no names to its own types.
@@ -227,10 +244,15 @@ impl Checker<'_> {
         let (plan, ty, origin) = if let Some((name, ty)) = self.env.variables.get_key_value(name) {
             self.used.insert(root.into());
             (Plan::Variable(name.clone()), ty.clone(), self.start(Some(ty)))
-        } else if let Some(field) = name.strip_prefix("variables.").filter(|field| !field.contains('.')) {
-            let (position, ty) = self.env.composed.get(field).ok_or_else(|| undefined_field(at, field))?;
+        } else if let Some(field) =
+            name.strip_prefix("variables.").filter(|field| !field.contains('.'))
+        {
+            let (position, ty) =
+                self.env.composed.get(field).ok_or_else(|| undefined_field(at, field))?;
             (Plan::Composed(*position), ty.clone(), Origin::Undeclared)
-        } else if let Some(name) = TYPE_NAMES.iter().find(|known| **known == name).filter(|_| is_visible) {
+        } else if let Some(name) =
+            TYPE_NAMES.iter().find(|known| **known == name).filter(|_| is_visible)
+        {
             (Plan::Constant(Val::Type(name)), Type::Opaque("type".into()), self.start(None))
         } else {
             return Ok(None);
@@ -246,11 +268,17 @@ impl Checker<'_> {
     }
 
     fn conditional(&mut self, expr: &Expr) -> Checked {
-        let [test, then, otherwise] =
-            [self.check(&expr.operands[0]), self.check(&expr.operands[1]), self.check(&expr.operands[2])];
+        let [test, then, otherwise] = [
+            self.check(&expr.operands[0]),
+            self.check(&expr.operands[1]),
+            self.check(&expr.operands[2]),
+        ];
         // Stored audit annotations may have `… ? 'text' : null`.
-        let is_nullable = !self.env.is_strict && (then.ty == Type::Null || otherwise.ty == Type::Null);
-        if !test.ty.is_compatible(&Type::Bool) || !(is_nullable || then.ty.fits(&otherwise.ty, self.env.is_strict)) {
+        let is_nullable =
+            !self.env.is_strict && (then.ty == Type::Null || otherwise.ty == Type::Null);
+        if !test.ty.is_compatible(&Type::Bool)
+            || !(is_nullable || then.ty.fits(&otherwise.ty, self.env.is_strict))
+        {
             return Err(no_overload(expr.at, "_?_:_", false, &[test.ty, then.ty, otherwise.ty]));
         }
         let (a, b) = (&then.estimate, &otherwise.estimate);
@@ -260,7 +288,11 @@ impl Checker<'_> {
             ..Estimate::costing(total([test.estimate.cost, a.cost.max(b.cost)]))
         };
         let ty = then.ty.join(&otherwise.ty);
-        Ok(Typed::new(Plan::Conditional([test.plan, then.plan, otherwise.plan].into()), ty, estimate))
+        Ok(Typed::new(
+            Plan::Conditional([test.plan, then.plan, otherwise.plan].into()),
+            ty,
+            estimate,
+        ))
     }
 }
 
@@ -287,5 +319,11 @@ fn mismatch(at: usize, expected: &Type, found: &Type) -> Issue {
 fn no_overload(at: usize, name: &str, is_method: bool, types: &[Type]) -> Issue {
     let mut types: Vec<String> = types.iter().map(Type::to_string).collect();
     let target = if is_method { types.remove(0) + "." } else { String::new() };
-    Issue::new(at, format!("found no matching overload for '{name}' applied to '{target}({})'", types.join(", ")))
+    Issue::new(
+        at,
+        format!(
+            "found no matching overload for '{name}' applied to '{target}({})'",
+            types.join(", ")
+        ),
+    )
 }

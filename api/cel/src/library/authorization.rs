@@ -23,7 +23,9 @@ pub(super) const ROWS: &[Row] = &[
     row(".path(Authorizer, string) -> PathCheck", Unit, |a, _| {
         set(required(a, "path")?, Stage::Path, |check| &mut check.path)
     }),
-    row(".group(Authorizer, string) -> GroupCheck", Unit, |a, _| set(a, Stage::Group, |check| &mut check.group)),
+    row(".group(Authorizer, string) -> GroupCheck", Unit, |a, _| {
+        set(a, Stage::Group, |check| &mut check.group)
+    }),
     row(".resource(GroupCheck, string) -> ResourceCheck", Unit, |a, _| {
         set(required(a, "resource")?, Stage::Resource, |check| &mut check.resource)
     }),
@@ -33,7 +35,9 @@ pub(super) const ROWS: &[Row] = &[
     row(".namespace(ResourceCheck, string) -> ResourceCheck", Unit, |a, _| {
         set(a, Stage::Resource, |check| &mut check.namespace)
     }),
-    row(".name(ResourceCheck, string) -> ResourceCheck", Unit, |a, _| set(a, Stage::Resource, |check| &mut check.name)),
+    row(".name(ResourceCheck, string) -> ResourceCheck", Unit, |a, _| {
+        set(a, Stage::Resource, |check| &mut check.name)
+    }),
     row(".fieldSelector(ResourceCheck, string) -> ResourceCheck", Selector, |a, _| {
         set(a, Stage::Resource, |check| &mut check.field_selector)
     }),
@@ -42,7 +46,9 @@ pub(super) const ROWS: &[Row] = &[
     }),
     row(".check(T, string) -> Decision where T: PathCheck ResourceCheck", Authorization, |a, _| {
         let CheckBuilder { authorizer, check, .. } = a[0].check()?;
-        Ok(Val::Decision(authorizer.check(&AccessCheck { verb: a[1].shared_text()?, ..check.clone() }).into()))
+        Ok(Val::Decision(
+            authorizer.check(&AccessCheck { verb: a[1].shared_text()?, ..check.clone() }).into(),
+        ))
     }),
     row(".allowed(Decision) -> bool", Unit, |a, _| Ok(a[0].decision()?.allowed.into())),
     row(".reason(Decision) -> string", Unit, |a, _| Ok(a[0].decision()?.reason.as_str().into())),
@@ -58,7 +64,11 @@ fn required<'v, 'a>(arguments: &'v [Val<'a>], what: &str) -> Result<&'v [Val<'a>
     }
 }
 
-fn set<'a>(arguments: &[Val<'a>], stage: Stage, field: fn(&mut AccessCheck) -> &mut Text) -> Result<Val<'a>> {
+fn set<'a>(
+    arguments: &[Val<'a>],
+    stage: Stage,
+    field: fn(&mut AccessCheck) -> &mut Text,
+) -> Result<Val<'a>> {
     let mut builder = CheckBuilder { stage, ..arguments[0].check()?.clone() };
     *field(&mut builder.check) = arguments[1].shared_text()?;
     Ok(Val::Check(builder.into()))

@@ -25,9 +25,15 @@ pub(super) const ROWS: &[Row] = &[
         _ => truncate(&a[0], "unsigned integer overflow").map(Val::Uint),
     }),
     row("uint(string) -> uint", Unit, |a, _| {
-        if a[0].text()?.starts_with('+') { Err(unconvertible("uint")) } else { parse(&a[0], "uint").map(Val::Uint) }
+        if a[0].text()?.starts_with('+') {
+            Err(unconvertible("uint"))
+        } else {
+            parse(&a[0], "uint").map(Val::Uint)
+        }
     }),
-    row("double(T) -> double where T: int uint double", Unit, |a, _| a[0].number().map(Val::Double)),
+    row("double(T) -> double where T: int uint double", Unit, |a, _| {
+        a[0].number().map(Val::Double)
+    }),
     row("double(string) -> double", Unit, |a, _| {
         hexadecimal(a[0].text()?).map_or_else(|| parse(&a[0], "double"), Ok).map(Val::Double)
     }),
@@ -36,9 +42,11 @@ pub(super) const ROWS: &[Row] = &[
         Ok(Val::Bytes(a[0].text()?.as_bytes().into()))
     }),
     row("string(bytes) -> string", Price::COPY, |a, _| Ok(a[0].to_text()?.into())),
-    row("string(T) -> string where T: string bool int uint double duration timestamp IP CIDR", Unit, |a, _| {
-        Ok(a[0].to_text()?.into())
-    }),
+    row(
+        "string(T) -> string where T: string bool int uint double duration timestamp IP CIDR",
+        Unit,
+        |a, _| Ok(a[0].to_text()?.into()),
+    ),
 ];
 
 pub(super) fn unconvertible(to: &str) -> EvalError {
@@ -52,12 +60,15 @@ fn parse<T: FromStr>(text: &Val<'_>, to: &str) -> Result<T> {
 /// `0x1.8p-2`, which Go reads as a number.
 fn hexadecimal(text: &str) -> Option<f64> {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
-    let (digits, exponent) = unsigned.strip_prefix('0')?.strip_prefix(['x', 'X'])?.split_once(['p', 'P'])?;
+    let (digits, exponent) =
+        unsigned.strip_prefix('0')?.strip_prefix(['x', 'X'])?.split_once(['p', 'P'])?;
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
     let digits = [whole, fraction].concat();
     let mantissa = u128::from_str_radix(&digits, 16).ok().filter(|_| !digits.starts_with('+'))?;
-    let exponent =
-        exponent.parse::<i32>().ok()?.checked_sub(4 * i32::try_from(fraction.len()).ok().filter(|n| *n < 256)?)?;
+    let exponent = exponent
+        .parse::<i32>()
+        .ok()?
+        .checked_sub(4 * i32::try_from(fraction.len()).ok().filter(|n| *n < 256)?)?;
     let number = mantissa as f64 * 2_f64.powi(exponent);
     number.is_finite().then_some(if text.starts_with('-') { -number } else { number })
 }

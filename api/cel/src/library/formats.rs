@@ -10,7 +10,9 @@ use crate::value::{Url, Val};
 
 macro_rules! named {
     ($name:literal) => {
-        row(concat!("format.", $name, "() -> NamedFormat"), Unit, |_, _| Ok(Val::Format($name.into())))
+        row(concat!("format.", $name, "() -> NamedFormat"), Unit, |_, _| {
+            Ok(Val::Format($name.into()))
+        })
     };
 }
 
@@ -33,13 +35,18 @@ pub(super) const ROWS: &[Row] = &[
         Ok(Val::optional(faults(name, "").map(|_| Val::Format(name.into()))))
     }),
     row(".validate(NamedFormat, string) -> optional<list<string>>", Validation, |a, _| {
-        Ok(Val::optional(faults(a[0].format()?, a[1].text()?).filter(|faults| !faults.is_empty()).map(Val::from_iter)))
+        Ok(Val::optional(
+            faults(a[0].format()?, a[1].text()?)
+                .filter(|faults| !faults.is_empty())
+                .map(Val::from_iter),
+        ))
     }),
 ];
 
 /// `None` for an unknown format.
 fn faults(format: &str, text: &str) -> Option<Vec<String>> {
-    let unless = |is_sound: bool, fault: &str| if is_sound { Vec::new() } else { vec![fault.to_owned()] };
+    let unless =
+        |is_sound: bool, fault: &str| if is_sound { Vec::new() } else { vec![fault.to_owned()] };
     Some(match format {
         "dns1123Label" => names::dns1123_label(text),
         "dns1123Subdomain" => names::dns1123_subdomain(text),
@@ -52,7 +59,9 @@ fn faults(format: &str, text: &str) -> Option<Vec<String>> {
         "uri" => unless(Url::parse(text).is_some(), "invalid URI"),
         "uuid" => unless(is_uuid(text), "does not match the UUID format"),
         "byte" => unless(is_base64(text), "invalid base64"),
-        "date" => unless(text.parse::<Date>().is_ok_and(|date| date.to_string() == text), "invalid date"),
+        "date" => {
+            unless(text.parse::<Date>().is_ok_and(|date| date.to_string() == text), "invalid date")
+        }
         "datetime" => unless(parse_timestamp(text).is_some(), "invalid datetime"),
         _ => return None,
     })

@@ -42,12 +42,18 @@ fn take_clause<'t>(rest: &mut &'t str) -> Option<Result<Clause<'t>, String>> {
 }
 
 /// Checks a format against the types of its arguments. A fault comes with the position of its argument, if it has one.
-pub(crate) fn check_clauses(mut format: &str, arguments: &[Type]) -> Result<(), (Option<usize>, String)> {
+pub(crate) fn check_clauses(
+    mut format: &str,
+    arguments: &[Type],
+) -> Result<(), (Option<usize>, String)> {
     let mut used = 0;
     while let Some(clause) = take_clause(&mut format) {
         let (.., verb) = clause.map_err(|why| (None, why))?;
         if verb != '%' {
-            let name = arguments.get(used).ok_or_else(|| (None, format!("index {used} out of range")))?.name();
+            let name = arguments
+                .get(used)
+                .ok_or_else(|| (None, format!("index {used} out of range")))?
+                .name();
             if name != "dyn" && !takes(verb, name) {
                 return Err((Some(used), unfit(verb, name)));
             }
@@ -55,17 +61,28 @@ pub(crate) fn check_clauses(mut format: &str, arguments: &[Type]) -> Result<(), 
         }
     }
     match arguments.len() {
-        given if given > used => {
-            Err((None, format!("too many arguments supplied to string.format (expected {used}, got {given})")))
-        }
+        given if given > used => Err((
+            None,
+            format!("too many arguments supplied to string.format (expected {used}, got {given})"),
+        )),
         _ => Ok(()),
     }
 }
 
 fn takes(verb: char, type_name: &str) -> bool {
     match (verb, type_name) {
-        ('s', "null_type" | "type" | "list" | "map" | "google.protobuf.Duration" | "google.protobuf.Timestamp") => true,
-        ('s' | 'f' | 'e', "double" | "string") | ('s' | 'b', "bool") | ('s' | 'x' | 'X', "string" | "bytes") => true,
+        (
+            's',
+            "null_type"
+            | "type"
+            | "list"
+            | "map"
+            | "google.protobuf.Duration"
+            | "google.protobuf.Timestamp",
+        ) => true,
+        ('s' | 'f' | 'e', "double" | "string")
+        | ('s' | 'b', "bool")
+        | ('s' | 'x' | 'X', "string" | "bytes") => true,
         (_, name) => matches!(name, "int" | "uint") && !matches!(verb, 'f' | 'e'),
     }
 }
@@ -86,7 +103,8 @@ fn unfit(verb: char, type_name: &str) -> String {
 }
 
 fn format<'a>(arguments: &[Val<'a>], meter: &mut Meter) -> Result<Val<'a>> {
-    let (mut rest, mut values, mut out) = (arguments[0].text()?, arguments[1].list()?.iter(), String::new());
+    let (mut rest, mut values, mut out) =
+        (arguments[0].text()?, arguments[1].list()?.iter(), String::new());
     while let Some(clause) = take_clause(&mut rest) {
         let (literal, precision, verb) = clause.map_err(failed)?;
         out += literal;
@@ -94,8 +112,11 @@ fn format<'a>(arguments: &[Val<'a>], meter: &mut Meter) -> Result<Val<'a>> {
             out.push('%');
             continue;
         }
-        let value = values.next().ok_or_else(|| failed(format!("index {} out of range", arguments[1].size())))?;
-        let text = if verb == 's' { display(&value, meter)? } else { numeric(verb, precision, &value)? };
+        let value = values
+            .next()
+            .ok_or_else(|| failed(format!("index {} out of range", arguments[1].size())))?;
+        let text =
+            if verb == 's' { display(&value, meter)? } else { numeric(verb, precision, &value)? };
         meter.allocate(text.len())?;
         out += &text;
     }
@@ -103,7 +124,8 @@ fn format<'a>(arguments: &[Val<'a>], meter: &mut Meter) -> Result<Val<'a>> {
 }
 
 fn numeric(verb: char, precision: usize, value: &Val<'_>) -> Result<String> {
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
+    let hex =
+        |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
     let whole = value.whole_number().unwrap_or_default();
     let (sign, magnitude) = (if whole < 0 { "-" } else { "" }, whole.unsigned_abs());
     Ok(match (verb, value) {
@@ -115,8 +137,12 @@ fn numeric(verb: char, precision: usize, value: &Val<'_>) -> Result<String> {
         ('b', Val::Bool(value)) => u8::from(*value).to_string(),
         ('x', Val::String(text)) => hex(text.as_bytes()),
         ('x', Val::Bytes(bytes)) => hex(bytes),
-        ('f' | 'e', Val::Double(number)) if !number.is_finite() => number.to_string().replace("inf", "∞"),
-        ('f' | 'e', Val::String(text)) if matches!(text.as_str(), "NaN" | "Infinity" | "-Infinity") => {
+        ('f' | 'e', Val::Double(number)) if !number.is_finite() => {
+            number.to_string().replace("inf", "∞")
+        }
+        ('f' | 'e', Val::String(text))
+            if matches!(text.as_str(), "NaN" | "Infinity" | "-Infinity") =>
+        {
             text.replace("Infinity", "∞")
         }
         ('f', Val::Double(number)) => grouped(&format!("{number:.precision$}")),
@@ -127,7 +153,8 @@ fn numeric(verb: char, precision: usize, value: &Val<'_>) -> Result<String> {
 
 /// With commas between the thousands.
 fn grouped(number: &str) -> String {
-    let (start, end) = (usize::from(number.starts_with('-')), number.find('.').unwrap_or(number.len()));
+    let (start, end) =
+        (usize::from(number.starts_with('-')), number.find('.').unwrap_or(number.len()));
     let mut out = number.to_owned();
     for at in (start + 1..end).rev().skip(2).step_by(3) {
         out.insert(at, ',');
@@ -140,8 +167,10 @@ fn scientific(number: f64) -> String {
     const RAISED: [char; 10] = ['⁰', '¹', '²', '³', '⁴', '⁵', '⁶', '⁷', '⁸', '⁹'];
     let text = format!("{number:.DEFAULT_PRECISION$e}");
     let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
-    let (sign, exponent) = exponent.strip_prefix('-').map_or(("", exponent), |exponent| ("⁻", exponent));
-    let raised: String = format!("{exponent:0>2}").bytes().map(|digit| RAISED[usize::from(digit - b'0')]).collect();
+    let (sign, exponent) =
+        exponent.strip_prefix('-').map_or(("", exponent), |exponent| ("⁻", exponent));
+    let raised: String =
+        format!("{exponent:0>2}").bytes().map(|digit| RAISED[usize::from(digit - b'0')]).collect();
     format!("{digits}×10{sign}{raised}")
 }
 
@@ -150,13 +179,23 @@ fn display(value: &Val<'_>, meter: &mut Meter) -> Result<String> {
         Val::Null => "null".to_owned(),
         Val::Type(name) => (*name).to_owned(),
         Val::List(list) => {
-            format!("[{}]", list.iter().map(|item| element(&item, meter)).collect::<Result<Vec<_>>>()?.join(", "))
+            format!(
+                "[{}]",
+                list.iter()
+                    .map(|item| element(&item, meter))
+                    .collect::<Result<Vec<_>>>()?
+                    .join(", ")
+            )
         }
         Val::Map(map) => {
-            let entries = map.iter().map(|(key, value)| Ok([element(&key, meter)?, element(&value, meter)?]));
+            let entries =
+                map.iter().map(|(key, value)| Ok([element(&key, meter)?, element(&value, meter)?]));
             let mut entries = entries.collect::<Result<Vec<_>>>()?;
             entries.sort();
-            format!("{{{}}}", entries.iter().map(|entry| entry.join(":")).collect::<Vec<_>>().join(", "))
+            format!(
+                "{{{}}}",
+                entries.iter().map(|entry| entry.join(":")).collect::<Vec<_>>().join(", ")
+            )
         }
         other => other.to_text().map_err(|_| failed(unfit('s', other.type_name())))?,
     })

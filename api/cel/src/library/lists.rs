@@ -3,7 +3,9 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use super::Price::{Append, Distinct, Flatten, Membership, Pairs, Range, Reverse, Slice, Sort, Traversal};
+use super::Price::{
+    Append, Distinct, Flatten, Membership, Pairs, Range, Reverse, Slice, Sort, Traversal,
+};
 use super::operators::add;
 use super::price::RANGE_MAX;
 use super::{Row, row};
@@ -19,8 +21,14 @@ macro_rules! ordered {
 }
 
 pub(super) const ROWS: &[Row] = &[
-    row("_+_(list<A>, list<A>) -> list<A>", Append, |a, meter| concatenate(a[0].list()?, a[1].list()?, meter)),
-    row("@in(A, list<A>) -> bool", Membership, |a, meter| Ok(contains(&a[1], &a[0], meter)?.into())),
+    row("_+_(list<A>, list<A>) -> list<A>", Append, |a, meter| {
+        concatenate(a[0].list()?, a[1].list()?, meter)
+    }),
+    row(
+        "@in(A, list<A>) -> bool",
+        Membership,
+        |a, meter| Ok(contains(&a[1], &a[0], meter)?.into()),
+    ),
     row(".includes(dyn, dyn) -> bool", Traversal, |a, meter| match a[0] {
         Val::List(_) => contains(&a[0], &a[1], meter).map(Val::Bool),
         _ => a[0].equals(&a[1], meter).map(Val::Bool),
@@ -36,19 +44,29 @@ pub(super) const ROWS: &[Row] = &[
     row(".sum(list<double>) -> double", Traversal, |a, _| sum(&a[0], Val::Double(0.0))),
     row(".sum(list<duration>) -> duration", Traversal, |a, _| sum(&a[0], Val::Duration(0))),
     row(ordered!(".min(list<T>) -> T"), Traversal, |a, meter| {
-        comparable(&a[0], meter)?.into_iter().min_by(order).ok_or_else(|| failed("min called on empty list"))
+        comparable(&a[0], meter)?
+            .into_iter()
+            .min_by(order)
+            .ok_or_else(|| failed("min called on empty list"))
     }),
     row(ordered!(".max(list<T>) -> T"), Traversal, |a, meter| {
-        comparable(&a[0], meter)?.into_iter().max_by(order).ok_or_else(|| failed("max called on empty list"))
+        comparable(&a[0], meter)?
+            .into_iter()
+            .max_by(order)
+            .ok_or_else(|| failed("max called on empty list"))
     }),
     row(ordered!(".isSorted(list<T>) -> bool"), Traversal, |a, meter| {
         Ok(comparable(&a[0], meter)?.is_sorted_by(|a, b| order(a, b).is_le()).into())
     }),
     row(ordered!(".sort(list<T>) -> list<T>"), Sort(0), |a, meter| sort(&a[0], &a[0], meter)),
-    row(ordered!(".@sortByAssociatedKeys(list<A>, list<T>) -> list<A>"), Sort(1), |a, meter| sort(&a[0], &a[1], meter)),
+    row(ordered!(".@sortByAssociatedKeys(list<A>, list<T>) -> list<A>"), Sort(1), |a, meter| {
+        sort(&a[0], &a[1], meter)
+    }),
     row(".reverse(list<A>) -> list<A>", Reverse, |a, _| Ok(a[0].list()?.iter().rev().collect())),
     row(".distinct(list<A>) -> list<A>", Distinct, distinct),
-    row(".slice(list<A>, int, int) -> list<A>", Slice, |a, _| slice(a[0].list()?, a[1].int()?, a[2].int()?)),
+    row(".slice(list<A>, int, int) -> list<A>", Slice, |a, _| {
+        slice(a[0].list()?, a[1].int()?, a[2].int()?)
+    }),
     row(".flatten(list<list<A>>) -> list<A>", Flatten, |a, meter| {
         Ok(flatten(a[0].list()?, 1, meter)?.into_iter().collect())
     }),
@@ -59,9 +77,13 @@ pub(super) const ROWS: &[Row] = &[
     row("lists.range(int) -> list<int>", Range, |a, _| match a[0].int()? {
         count @ ..0 => Err(failed(format!("lists.range: size must be non-negative, got {count}"))),
         count @ 0..=RANGE_MAX => Ok((0..count).collect()),
-        count => Err(failed(format!("lists.range: size {count} exceeds maximum allowed ({RANGE_MAX})"))),
+        count => {
+            Err(failed(format!("lists.range: size {count} exceeds maximum allowed ({RANGE_MAX})")))
+        }
     }),
-    row("sets.contains(list<A>, list<A>) -> bool", Pairs(1), |a, meter| Ok(is_subset(&a[1], &a[0], meter)?.into())),
+    row("sets.contains(list<A>, list<A>) -> bool", Pairs(1), |a, meter| {
+        Ok(is_subset(&a[1], &a[0], meter)?.into())
+    }),
     row("sets.equivalent(list<A>, list<A>) -> bool", Pairs(2), |a, meter| {
         Ok((is_subset(&a[0], &a[1], meter)? && is_subset(&a[1], &a[0], meter)?).into())
     }),
@@ -86,7 +108,11 @@ fn concatenate<'a>(first: &List<'a>, second: &List<'a>, meter: &mut Meter) -> Re
 }
 
 /// The index of the first equal item, or -1.
-fn find<'a>(items: impl Iterator<Item = (usize, Val<'a>)>, sought: &Val<'a>, meter: &mut Meter) -> Result<i64> {
+fn find<'a>(
+    items: impl Iterator<Item = (usize, Val<'a>)>,
+    sought: &Val<'a>,
+    meter: &mut Meter,
+) -> Result<i64> {
     for (index, item) in items {
         if item.equals(sought, meter)? {
             return Ok(index as i64);
@@ -148,9 +174,13 @@ fn distinct<'a>(arguments: &[Val<'a>], meter: &mut Meter) -> Result<Val<'a>> {
 
 fn slice<'a>(list: &List<'a>, start: i64, end: i64) -> Result<Val<'a>> {
     let fault = match (usize::try_from(start), usize::try_from(end)) {
-        (Ok(start), Ok(end)) if start > end => "start index must be less than or equal to end index".to_owned(),
+        (Ok(start), Ok(end)) if start > end => {
+            "start index must be less than or equal to end index".to_owned()
+        }
         (Ok(_), Ok(end)) if end > list.len() => format!("list is length {}", list.len()),
-        (Ok(start), Ok(end)) => return Ok((start..end).filter_map(|index| list.get(index)).collect()),
+        (Ok(start), Ok(end)) => {
+            return Ok((start..end).filter_map(|index| list.get(index)).collect());
+        }
         _ => "negative indexes not supported".to_owned(),
     };
     Err(failed(format!("cannot slice({start}, {end}), {fault}")))

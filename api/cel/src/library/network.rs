@@ -10,7 +10,9 @@ use crate::value::Val;
 pub(super) const ROWS: &[Row] = &[
     row("ip(string) -> IP", Scan(0), |a, _| address(&a[0]).map(Val::Ip)),
     row("isIP(string) -> bool", Scan(0), |a, _| Ok(address(&a[0]).is_ok().into())),
-    row("ip.isCanonical(string) -> bool", DoubleScan, |a, _| Ok((address(&a[0])?.to_string() == a[0].text()?).into())),
+    row("ip.isCanonical(string) -> bool", DoubleScan, |a, _| {
+        Ok((address(&a[0])?.to_string() == a[0].text()?).into())
+    }),
     row(".family(IP) -> int", Unit, |a, _| Ok(Val::Int(if a[0].ip()?.is_ipv4() { 4 } else { 6 }))),
     row(".isUnspecified(IP) -> bool", Unit, |a, _| Ok(a[0].ip()?.is_unspecified().into())),
     row(".isLoopback(IP) -> bool", Unit, |a, _| Ok(a[0].ip()?.is_loopback().into())),
@@ -32,7 +34,9 @@ pub(super) const ROWS: &[Row] = &[
     row("isCIDR(string) -> bool", Scan(0), |a, _| Ok(network(&a[0]).is_ok().into())),
     row(".ip(CIDR) -> IP", Unit, |a, _| Ok(Val::Ip(a[0].cidr()?.0))),
     row(".prefixLength(CIDR) -> int", Unit, |a, _| Ok(Val::Int(a[0].cidr()?.1.into()))),
-    row(".masked(CIDR) -> CIDR", Unit, |a, _| a[0].cidr().map(|(ip, bits)| Val::Cidr((masked(ip, bits), bits)))),
+    row(".masked(CIDR) -> CIDR", Unit, |a, _| {
+        a[0].cidr().map(|(ip, bits)| Val::Cidr((masked(ip, bits), bits)))
+    }),
     row(".containsIP(CIDR, T) -> bool where T: IP string", ContainsAddress, |a, _| {
         Ok(contains(a[0].cidr()?, (address(&a[1])?, u8::MAX)).into())
     }),
@@ -46,7 +50,9 @@ fn address(value: &Val<'_>) -> Result<IpAddr> {
     match text.parse::<IpAddr>() {
         Ok(ip) if ip.to_canonical() == ip => Ok(ip),
         Ok(_) => Err(failed(format!("IPv4-mapped IPv6 address {text:?} is not allowed"))),
-        Err(error) => Err(failed(format!("IP Address {text:?} parse error during conversion from string: {error}"))),
+        Err(error) => Err(failed(format!(
+            "IP Address {text:?} parse error during conversion from string: {error}"
+        ))),
     }
 }
 
@@ -54,9 +60,12 @@ fn network(value: &Val<'_>) -> Result<(IpAddr, u8)> {
     let Val::String(text) = value else { return value.cidr() };
     let parsed = text.split_once('/').and_then(|(ip, length)| {
         let (ip, bits) = (address(&ip.into()).ok()?, length.parse::<u8>().ok()?);
-        (bits.to_string() == length && bits <= if ip.is_ipv4() { 32 } else { 128 }).then_some((ip, bits))
+        (bits.to_string() == length && bits <= if ip.is_ipv4() { 32 } else { 128 })
+            .then_some((ip, bits))
     });
-    parsed.ok_or_else(|| failed(format!("network address parse error during conversion from string: {text:?}")))
+    parsed.ok_or_else(|| {
+        failed(format!("network address parse error during conversion from string: {text:?}"))
+    })
 }
 
 fn is_link_local(ip: IpAddr) -> bool {

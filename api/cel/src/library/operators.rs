@@ -8,7 +8,9 @@ use crate::value::Val;
 /// The row of a comparison, whose right side has the type of the left one, or is another number.
 macro_rules! comparison {
     ($name:literal, $test:ident, $types:literal, $price:ident) => {
-        row(concat!($name, "(T, T) -> bool where T: ", $types), $price, |a, _| Ok(a[0].compare(&a[1])?.$test().into()))
+        row(concat!($name, "(T, T) -> bool where T: ", $types), $price, |a, _| {
+            Ok(a[0].compare(&a[1])?.$test().into())
+        })
     };
     ($name:literal, $test:ident, $left:literal) => {
         row(concat!($name, "(", $left, ", T) -> bool where T: int uint double"), Unit, |a, _| {
@@ -44,8 +46,12 @@ pub(super) const ROWS: &[Row] = &[
     row("-_(int) -> int", Unit, |a, _| arithmetic(&Val::Int(0), &a[0], i128::checked_sub)),
     row("-_(double) -> double", Unit, |a, _| Ok((-a[0].double()?).into())),
     row("_+_(T, T) -> T where T: int uint double duration", Unit, |a, _| add(&a[0], &a[1])),
-    row("_-_(T, T) -> T where T: int uint duration", Unit, |a, _| arithmetic(&a[0], &a[1], i128::checked_sub)),
-    row("_*_(T, T) -> T where T: int uint", Unit, |a, _| arithmetic(&a[0], &a[1], i128::checked_mul)),
+    row("_-_(T, T) -> T where T: int uint duration", Unit, |a, _| {
+        arithmetic(&a[0], &a[1], i128::checked_sub)
+    }),
+    row("_*_(T, T) -> T where T: int uint", Unit, |a, _| {
+        arithmetic(&a[0], &a[1], i128::checked_mul)
+    }),
     row("_/_(T, T) -> T where T: int uint", Unit, |a, _| {
         arithmetic(&a[0], nonzero(&a[1], "division")?, i128::checked_div)
     }),
@@ -67,10 +73,18 @@ pub(super) const ROWS: &[Row] = &[
 ];
 
 pub(super) fn add<'a>(a: &Val<'a>, b: &Val<'a>) -> Result<Val<'a>> {
-    if let Val::Double(a) = a { Ok((a + b.double()?).into()) } else { arithmetic(a, b, i128::checked_add) }
+    if let Val::Double(a) = a {
+        Ok((a + b.double()?).into())
+    } else {
+        arithmetic(a, b, i128::checked_add)
+    }
 }
 
-fn arithmetic<'a>(a: &Val<'a>, b: &Val<'a>, operation: fn(i128, i128) -> Option<i128>) -> Result<Val<'a>> {
+fn arithmetic<'a>(
+    a: &Val<'a>,
+    b: &Val<'a>,
+    operation: fn(i128, i128) -> Option<i128>,
+) -> Result<Val<'a>> {
     let signed = |a: i64, b: i64| {
         operation(a.into(), b.into())
             .and_then(|result| result.try_into().ok())
@@ -88,7 +102,11 @@ fn arithmetic<'a>(a: &Val<'a>, b: &Val<'a>, operation: fn(i128, i128) -> Option<
 }
 
 fn nonzero<'v, 'a>(divisor: &'v Val<'a>, operation: &str) -> Result<&'v Val<'a>> {
-    if divisor.whole_number() == Some(0) { Err(failed(format!("{operation} by zero"))) } else { Ok(divisor) }
+    if divisor.whole_number() == Some(0) {
+        Err(failed(format!("{operation} by zero")))
+    } else {
+        Ok(divisor)
+    }
 }
 
 fn size(value: &Val<'_>) -> Val<'static> {

@@ -13,9 +13,13 @@ pub(super) const ROWS: &[Row] = &[
     }),
     row("optional.none() -> optional<A>", Unit, |_, _| Ok(Val::Optional(None))),
     row(".hasValue(optional<A>) -> bool", Unit, |a, _| Ok(a[0].option()?.is_some().into())),
-    row(".value(optional<A>) -> A", Unit, |a, _| a[0].option()?.ok_or_else(|| failed("optional.none() dereference"))),
+    row(".value(optional<A>) -> A", Unit, |a, _| {
+        a[0].option()?.ok_or_else(|| failed("optional.none() dereference"))
+    }),
     row(".first(list<A>) -> optional<A>", Unit, |a, _| Ok(Val::optional(a[0].list()?.get(0)))),
-    row(".last(list<A>) -> optional<A>", Unit, |a, _| Ok(Val::optional(a[0].list()?.iter().next_back()))),
+    row(".last(list<A>) -> optional<A>", Unit, |a, _| {
+        Ok(Val::optional(a[0].list()?.iter().next_back()))
+    }),
     row("optional.unwrap(list<optional<A>>) -> list<A>", Unit, unwrap),
     row(".unwrapOpt(list<optional<A>>) -> list<A>", Unit, unwrap),
 ];

@@ -55,11 +55,13 @@ pub(super) const fn row(signature: &'static str, price: Price, run: Implementati
 
 impl Row {
     pub(super) fn overloads(&self) -> Vec<(String, Overload)> {
-        let (signature, choices) = self.signature.split_once(" where T: ").unwrap_or((self.signature, "T"));
+        let (signature, choices) =
+            self.signature.split_once(" where T: ").unwrap_or((self.signature, "T"));
         let (name, types) = signature.split_once('(').expect("a signature has arguments");
         let mut overloads = Vec::new();
         for choice in choices.split(' ') {
-            let words = types.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !word.is_empty());
+            let words =
+                types.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !word.is_empty());
             let mut words = words.map(|word| if word == "T" { choice } else { word });
             let mut parameters: Vec<Type> = std::iter::from_fn(|| read_type(&mut words)).collect();
             let result = parameters.pop().expect("a signature has a result");
@@ -139,7 +141,9 @@ impl Overload {
                 .zip(arguments)
                 .all(|(parameter, ty)| unify(parameter, ty, is_strict, &mut bindings));
         let open = if is_strict { Type::Unbound } else { Type::Dyn };
-        fits.then(|| substitute(&self.result, &bindings.map(|bound| bound.unwrap_or_else(|| open.clone()))))
+        fits.then(|| {
+            substitute(&self.result, &bindings.map(|bound| bound.unwrap_or_else(|| open.clone())))
+        })
     }
 
     /// Whether it takes these values. Of a list, the first item speaks for all.
@@ -158,7 +162,9 @@ fn has_type(value: &Val<'_>, ty: &Type) -> bool {
         (Type::Dyn | Type::Parameter(_), _) => true,
         // `flatten` leaves items that are no lists as they are.
         (Type::List(item, _), Val::List(_)) if matches!(**item, Type::List(..)) => true,
-        (Type::List(item, _), Val::List(list)) => list.get(0).is_none_or(|first| has_type(&first, item)),
+        (Type::List(item, _), Val::List(list)) => {
+            list.get(0).is_none_or(|first| has_type(&first, item))
+        }
         _ => ty.name() == value.type_name(),
     }
 }
@@ -173,10 +179,16 @@ fn unify(parameter: &Type, ty: &Type, is_strict: bool, bindings: &mut Bindings) 
         }
         (Type::Dyn, _) => true,
         // In cel-go a `dyn` in the place of `list<A>` says nothing about `A`.
-        (_, Type::Dyn) => is_strict || parameter.arguments().all(|inner| unify(inner, &Type::Dyn, false, bindings)),
+        (_, Type::Dyn) => {
+            is_strict
+                || parameter.arguments().all(|inner| unify(inner, &Type::Dyn, false, bindings))
+        }
         _ => {
             parameter.name() == ty.name()
-                && parameter.arguments().zip(ty.arguments()).all(|(inner, ty)| unify(inner, ty, is_strict, bindings))
+                && parameter
+                    .arguments()
+                    .zip(ty.arguments())
+                    .all(|(inner, ty)| unify(inner, ty, is_strict, bindings))
         }
     }
 }

@@ -20,7 +20,9 @@ pub(super) const ROWS: &[Row] = &[
     row("matches(string, string) -> bool", Match, matches),
     row(".matches(string, string) -> bool", Match, matches),
     row(".find(string, string) -> string", Find, |a, meter| {
-        Ok(regex(&a[1], meter)?.find_all(a[0].text()?, |found| found.next().map_or("", |(_, found)| found)).into())
+        Ok(regex(&a[1], meter)?
+            .find_all(a[0].text()?, |found| found.next().map_or("", |(_, found)| found))
+            .into())
     }),
     row(".findAll(string, string, int?) -> list<string>", Find, |a, meter| {
         let (regex, text) = (regex(&a[1], meter)?, a[0].text()?);

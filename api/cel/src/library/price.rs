@@ -86,32 +86,44 @@ impl Price {
     pub(crate) fn estimate(self, arguments: &[Bounds<'_>]) -> (u64, Option<u64>) {
         let size = |position: usize| arguments[position].size.unwrap_or(u64::MAX);
         let literal = |position: usize| arguments.get(position)?.constant?.int().ok();
-        let count = |position: usize, unknown: u64| literal(position).map_or(unknown, |n| n.max(0).unsigned_abs());
+        let count = |position: usize, unknown: u64| {
+            literal(position).map_or(unknown, |n| n.max(0).unsigned_abs())
+        };
         let list = |factor: f64, items: u64| (new_list(scaled(items, factor)), Some(items));
         let item_size = || arguments[0].item_size.unwrap_or(u64::MAX);
-        let parsed = || if arguments[1].ty.is_compatible(&Type::String) { scan(size(1)) } else { 0 };
+        let parsed =
+            || if arguments[1].ty.is_compatible(&Type::String) { scan(size(1)) } else { 0 };
         match self {
-            Self::Rewrite { factor, extra } => {
-                (scan(size(0)), Some(size(0).saturating_mul(factor.into()).saturating_add(extra.into())))
-            }
+            Self::Rewrite { factor, extra } => (
+                scan(size(0)),
+                Some(size(0).saturating_mul(factor.into()).saturating_add(extra.into())),
+            ),
             Self::Replace => {
                 let shortest = arguments[1].constant.map_or(0, |_| size(1));
                 (self.by_sizes(size), Some(replaced_size(size(0), shortest, size(2))))
             }
-            Self::Split => (self.by_sizes(size), Some(literal(2).map_or(size(0), i64::cast_unsigned))),
+            Self::Split => {
+                (self.by_sizes(size), Some(literal(2).map_or(size(0), i64::cast_unsigned)))
+            }
             Self::Join => {
                 let is_list = matches!(arguments[0].ty.bare(), Type::List(..));
                 let items = if is_list { size(0).saturating_mul(item_size()) } else { 0 };
-                let separators = arguments.get(1).map_or(0, |_| size(1).saturating_mul(size(0).saturating_sub(1)));
+                let separators = arguments
+                    .get(1)
+                    .map_or(0, |_| size(1).saturating_mul(size(0).saturating_sub(1)));
                 let joined = items.saturating_add(separators);
                 (scan(joined), Some(joined))
             }
             Self::Traversal => match arguments[0].ty.arguments().next().map(Type::bare) {
-                Some(Type::String | Type::Bytes) => (size(0).saturating_mul(1 + scan(item_size())), None),
+                Some(Type::String | Type::Bytes) => {
+                    (size(0).saturating_mul(1 + scan(item_size())), None)
+                }
                 Some(_) => (size(0), None),
                 None => (scan(size(0)), None),
             },
-            Self::Concatenation | Self::Append => (self.by_sizes(size), Some(size(0).saturating_add(size(1)))),
+            Self::Concatenation | Self::Append => {
+                (self.by_sizes(size), Some(size(0).saturating_add(size(1))))
+            }
             Self::Equality => match (arguments[0].ty.bare(), arguments[1].ty.bare()) {
                 (Type::Opaque(a), Type::Opaque(b)) if a == b && a != "type" => match a.as_str() {
                     "kubernetes.NamedFormat" => (scan(64), None),
@@ -123,14 +135,19 @@ impl Price {
             Self::Find => (self.by_sizes(size), Some(size(0))),
             Self::Validation => (scaled(scan(size(1)), FORMAT_PATTERN_LENGTH * STATES), None),
             Self::Sort(keys) => {
-                let is_text = matches!(arguments[keys].ty.item().bare(), Type::String | Type::Bytes | Type::Dyn);
+                let is_text = matches!(
+                    arguments[keys].ty.item().bare(),
+                    Type::String | Type::Bytes | Type::Dyn
+                );
                 list(comparisons(is_text), size(keys).saturating_mul(size(keys)))
             }
             Self::Distinct => list(comparisons(false), size(0).saturating_mul(size(0))),
             Self::Slice => list(1.0, count(2, size(0)).wrapping_sub(count(1, 0))),
             Self::Range => list(1.0, count(0, u64::MAX)),
             Self::Reverse => list(1.0, size(0)),
-            Self::Flatten => list(arguments.get(1).map_or(1, |_| count(1, u64::MAX)) as f64, size(0)),
+            Self::Flatten => {
+                list(arguments.get(1).map_or(1, |_| count(1, u64::MAX)) as f64, size(0))
+            }
             // Of the 16 bytes of IPv6.
             Self::ContainsAddress => (scan(32) + parsed(), None),
             Self::ContainsNetwork => (scan(32) + scan(16) + 1 + parsed(), None),
@@ -141,25 +158,33 @@ impl Price {
     /// The cost of a call with these values. `join` charges for its result itself.
     pub(crate) fn of(self, arguments: &[Val<'_>], meter: &mut Meter) -> Result<u64> {
         let size = |position: usize| length(&arguments[position]);
-        let count = |position: usize| arguments[position].int().map(|count| count.max(0).unsigned_abs());
+        let count =
+            |position: usize| arguments[position].int().map(|count| count.max(0).unsigned_abs());
         let prefix_bytes = || arguments[0].cidr().map(|(_, bits)| u64::from(bits.div_ceil(8)));
         let parsed = || if arguments[1].as_str().is_some() { scan(size(1)) } else { 0 };
         let compared = |position: usize| {
-            let is_text = matches!(arguments[position].list()?.get(0), Some(Val::String(_) | Val::Bytes(_)));
+            let is_text =
+                matches!(arguments[position].list()?.get(0), Some(Val::String(_) | Val::Bytes(_)));
             Ok(new_list((size(position).saturating_pow(2) as f64 * comparisons(is_text)) as u64))
         };
         Ok(match self {
             Self::Join => 0,
             Self::Traversal => traversal(&arguments[0], meter)?,
-            Self::Validation => scan(size(1) + 1) * scaled(pattern_length(arguments[0].format()?), STATES),
+            Self::Validation => {
+                scan(size(1) + 1) * scaled(pattern_length(arguments[0].format()?), STATES)
+            }
             Self::Sort(keys) => return compared(keys),
             Self::Distinct => return compared(0),
             Self::Slice => new_list(count(2)?.min(size(0)).saturating_sub(count(1)?)),
             Self::Range => new_list(if arguments[0].int()? > RANGE_MAX { 0 } else { count(0)? }),
             Self::Reverse => new_list(size(0)),
-            Self::Flatten => new_list(size(0).saturating_mul(if arguments.len() == 2 { count(1)? } else { 1 })),
+            Self::Flatten => {
+                new_list(size(0).saturating_mul(if arguments.len() == 2 { count(1)? } else { 1 }))
+            }
             Self::ContainsAddress => scan(2 * prefix_bytes()?) + parsed(),
-            Self::ContainsNetwork => scan(2 * prefix_bytes()?) + scan(prefix_bytes()?) + 1 + parsed(),
+            Self::ContainsNetwork => {
+                scan(2 * prefix_bytes()?) + scan(prefix_bytes()?) + 1 + parsed()
+            }
             _ => self.by_sizes(size),
         })
     }
@@ -174,10 +199,16 @@ impl Price {
             Self::Concatenation => scan(size(0).saturating_add(size(1))),
             Self::Comparison | Self::Equality => scan(size(0).min(size(1))),
             Self::Search => scan(size(0)).saturating_mul(scan(size(1))),
-            Self::Match | Self::Find => scan(size(0).saturating_add(1)).saturating_mul(scaled(size(1), STATES)),
-            Self::Pairs(times) => size(0).saturating_mul(size(1)).saturating_mul(times.into()).saturating_add(1),
+            Self::Match | Self::Find => {
+                scan(size(0).saturating_add(1)).saturating_mul(scaled(size(1), STATES))
+            }
+            Self::Pairs(times) => {
+                size(0).saturating_mul(size(1)).saturating_mul(times.into()).saturating_add(1)
+            }
             // A requirement takes two characters at least, and is a list and a struct.
-            Self::Selector => scaled(scaled(size(1), 0.5), 50.0).saturating_add(LIST_COST + scan(size(1))),
+            Self::Selector => {
+                scaled(scaled(size(1), 0.5), 50.0).saturating_add(LIST_COST + scan(size(1)))
+            }
             Self::Authorization => 350_000,
             _ => 1,
         }
@@ -242,7 +273,10 @@ fn traversal(value: &Val<'_>, meter: &mut Meter) -> Result<u64> {
     match value {
         Val::String(_) | Val::Bytes(_) => Ok((value.size() as f64 * CHARACTER) as u64),
         Val::List(list) => list.iter().map(|item| traversal(&item, meter)).sum(),
-        Val::Map(map) => map.iter().map(|(key, value)| Ok(traversal(&key, meter)? + traversal(&value, meter)?)).sum(),
+        Val::Map(map) => map
+            .iter()
+            .map(|(key, value)| Ok(traversal(&key, meter)? + traversal(&value, meter)?))
+            .sum(),
         _ => Ok(1),
     }
 }

@@ -16,7 +16,9 @@ pub(super) const ROWS: &[Row] = &[
             .map(|_| Amount::written(Quantity::of(text), text).into())
             .map_err(|error| failed(error.to_string()))
     }),
-    row("isQuantity(string) -> bool", Scan(0), |a, _| Ok(Quantity::parse(a[0].text()?).is_some().into())),
+    row("isQuantity(string) -> bool", Scan(0), |a, _| {
+        Ok(Quantity::parse(a[0].text()?).is_some().into())
+    }),
     row("sign(Quantity) -> int", Unit, |a, _| Ok(Val::Int(a[0].quantity()?.sign() as i64))),
     row(".sign(Quantity) -> int", Unit, |a, _| Ok(Val::Int(a[0].quantity()?.sign() as i64))),
     row(".isGreaterThan(Quantity, Quantity) -> bool", Unit, |a, _| Ok(order(a)?.is_gt().into())),

@@ -1,6 +1,8 @@
 //! Strings. Indexes count characters.
 
-use super::Price::{self, Concatenation, Join, Replace, Rewrite, Scan, Search, Split, Traversal, Unit};
+use super::Price::{
+    self, Concatenation, Join, Replace, Rewrite, Scan, Search, Split, Traversal, Unit,
+};
 use super::price::double_scan;
 use super::{Row, row};
 use crate::error::{Result, failed};
@@ -8,15 +10,27 @@ use crate::meter::Meter;
 use crate::value::{ITEM_BYTES, Val};
 
 pub(super) const ROWS: &[Row] = &[
-    row("_+_(string, string) -> string", Concatenation, |a, _| Ok([a[0].text()?, a[1].text()?].concat().into())),
+    row("_+_(string, string) -> string", Concatenation, |a, _| {
+        Ok([a[0].text()?, a[1].text()?].concat().into())
+    }),
     row("_+_(bytes, bytes) -> bytes", Concatenation, |a, _| {
         Ok(Val::Bytes([a[0].bytes()?, a[1].bytes()?].concat().into()))
     }),
-    row(".contains(string, string) -> bool", Search, |a, _| Ok(a[0].text()?.contains(a[1].text()?).into())),
-    row(".startsWith(string, string) -> bool", Scan(1), |a, _| Ok(a[0].text()?.starts_with(a[1].text()?).into())),
-    row(".endsWith(string, string) -> bool", Scan(1), |a, _| Ok(a[0].text()?.ends_with(a[1].text()?).into())),
-    row(".lowerAscii(string) -> string", Price::COPY, |a, _| Ok(a[0].text()?.to_ascii_lowercase().into())),
-    row(".upperAscii(string) -> string", Price::COPY, |a, _| Ok(a[0].text()?.to_ascii_uppercase().into())),
+    row(".contains(string, string) -> bool", Search, |a, _| {
+        Ok(a[0].text()?.contains(a[1].text()?).into())
+    }),
+    row(".startsWith(string, string) -> bool", Scan(1), |a, _| {
+        Ok(a[0].text()?.starts_with(a[1].text()?).into())
+    }),
+    row(".endsWith(string, string) -> bool", Scan(1), |a, _| {
+        Ok(a[0].text()?.ends_with(a[1].text()?).into())
+    }),
+    row(".lowerAscii(string) -> string", Price::COPY, |a, _| {
+        Ok(a[0].text()?.to_ascii_lowercase().into())
+    }),
+    row(".upperAscii(string) -> string", Price::COPY, |a, _| {
+        Ok(a[0].text()?.to_ascii_uppercase().into())
+    }),
     row(".trim(string) -> string", Price::COPY, |a, _| Ok(a[0].text()?.trim().into())),
     row(".charAt(string, int) -> string", Unit, |a, _| {
         Ok(a[0].text()?[offset(a, 1, 0)?..].chars().take(1).collect::<String>().into())
@@ -28,18 +42,29 @@ pub(super) const ROWS: &[Row] = &[
     row(".lastIndexOf(string, string, int?) -> int", Traversal, |a, _| {
         let (text, sought, start) = (a[0].text()?, a[1].text()?, search_start(a, a[0].size())?);
         let is_beyond = a.len() == 3 && start == text.len() && !sought.is_empty();
-        Ok(index(text, text[..text.floor_char_boundary(start + sought.len())].rfind(sought).filter(|_| !is_beyond)))
+        Ok(index(
+            text,
+            text[..text.floor_char_boundary(start + sought.len())]
+                .rfind(sought)
+                .filter(|_| !is_beyond),
+        ))
     }),
     row(".substring(string, int, int?) -> string", Price::COPY, |a, _| {
         match a[0].text()?.get(offset(a, 1, 0)?..offset(a, 2, a[0].size())?) {
             Some(part) => Ok(part.into()),
-            None => Err(failed(format!("invalid substring range. start: {}, end: {}", a[1].int()?, a[2].int()?))),
+            None => Err(failed(format!(
+                "invalid substring range. start: {}, end: {}",
+                a[1].int()?,
+                a[2].int()?
+            ))),
         }
     }),
     row(".replace(string, string, string, int?) -> string", Replace, replace),
     row(".split(string, string, int?) -> list<string>", Split, split),
     row(".join(list<string>, string?) -> string", Join, join),
-    row("strings.quote(string) -> string", Rewrite { factor: 2, extra: 2 }, |a, _| Ok(quote(a[0].text()?).into())),
+    row("strings.quote(string) -> string", Rewrite { factor: 2, extra: 2 }, |a, _| {
+        Ok(quote(a[0].text()?).into())
+    }),
     row("jsonpatch.escapeKey(string) -> string", Price::COPY, |a, _| {
         Ok(a[0].text()?.replace('~', "~0").replace('/', "~1").into())
     }),
@@ -50,8 +75,13 @@ fn offset(arguments: &[Val<'_>], position: usize, default: usize) -> Result<usiz
     let Some(index) = arguments.get(position) else { return Ok(default) };
     let (text, index) = (arguments[0].text()?, index.int()?);
     let mut rest = text.chars();
-    let is_within = index == 0 || usize::try_from(index).is_ok_and(|index| rest.nth(index - 1).is_some());
-    if is_within { Ok(text.len() - rest.as_str().len()) } else { Err(failed(format!("index out of range: {index}"))) }
+    let is_within =
+        index == 0 || usize::try_from(index).is_ok_and(|index| rest.nth(index - 1).is_some());
+    if is_within {
+        Ok(text.len() - rest.as_str().len())
+    } else {
+        Err(failed(format!("index out of range: {index}")))
+    }
 }
 
 /// Where a search begins: an index beyond the string stands for its end.
@@ -79,11 +109,15 @@ fn replace<'a>(arguments: &[Val<'a>], meter: &mut Meter) -> Result<Val<'a>> {
 }
 
 fn split<'a>(arguments: &[Val<'a>], meter: &mut Meter) -> Result<Val<'a>> {
-    let (text, separator, count) = (arguments[0].text()?, arguments[1].text()?, limit(arguments.get(2)));
+    let (text, separator, count) =
+        (arguments[0].text()?, arguments[1].text()?, limit(arguments.get(2)));
     meter.allocate(text.len() + text.matches(separator).take(count).count() * ITEM_BYTES)?;
     if separator.is_empty() && count > 0 {
         // Rust finds the empty separator at both ends too.
-        return Ok(text.splitn(count.saturating_add(1), "").filter(|part| !part.is_empty()).collect());
+        return Ok(text
+            .splitn(count.saturating_add(1), "")
+            .filter(|part| !part.is_empty())
+            .collect());
     }
     Ok(text.splitn(count, separator).collect())
 }

@@ -11,8 +11,17 @@ use crate::meter::Meter;
 use crate::value::{ITEM_BYTES, Map, Url, Val};
 
 /// What Go escapes in a path.
-const ESCAPED: &AsciiSet =
-    &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'\\').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
+const ESCAPED: &AsciiSet = &CONTROLS
+    .add(b' ')
+    .add(b'"')
+    .add(b'<')
+    .add(b'>')
+    .add(b'\\')
+    .add(b'^')
+    .add(b'`')
+    .add(b'{')
+    .add(b'|')
+    .add(b'}');
 
 pub(super) const ROWS: &[Row] = &[
     row("url(string) -> URL", Price::COPY, |a, _| match Url::parse(a[0].text()?) {
@@ -37,12 +46,19 @@ pub(super) const ROWS: &[Row] = &[
 ];
 
 fn query<'a>(arguments: &[Val<'a>], meter: &mut Meter) -> Result<Val<'a>> {
-    let decode = |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
+    let decode =
+        |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
     let mut parameters = BTreeMap::<_, Vec<_>>::new();
     for pair in arguments[0].url()?.query.split('&').filter(|pair| !pair.is_empty()) {
         meter.allocate(ITEM_BYTES + pair.len())?;
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         parameters.entry(decode(name)).or_default().push(decode(value));
     }
-    Map::build(parameters.into_iter().map(|(name, values)| (name.into(), values.into_iter().collect())).collect(), None)
+    Map::build(
+        parameters
+            .into_iter()
+            .map(|(name, values)| (name.into(), values.into_iter().collect()))
+            .collect(),
+        None,
+    )
 }

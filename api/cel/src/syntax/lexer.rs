@@ -34,8 +34,9 @@ pub(super) fn tokens(source: &str) -> Result<Vec<Token<'_>>, Issue> {
             continue;
         }
         let at = source.len() - rest.len();
-        let (class, after) = token(rest)
-            .ok_or_else(|| Issue::new(at, format!("Syntax error: token recognition error at: '{first}'")))?;
+        let (class, after) = token(rest).ok_or_else(|| {
+            Issue::new(at, format!("Syntax error: token recognition error at: '{first}'"))
+        })?;
         tokens.push(Token { at, text: &rest[..rest.len() - after.len()], class });
         rest = after.trim_start();
     }
@@ -53,8 +54,12 @@ fn token(text: &str) -> Option<(Class, &str)> {
         return number(text);
     }
     if let Some(name) = text.strip_prefix('`') {
-        let rest = name.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "_.-/ ".contains(c));
-        return Some((Class::QuotedName, rest.strip_prefix('`').filter(|_| rest.len() < name.len())?));
+        let rest =
+            name.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "_.-/ ".contains(c));
+        return Some((
+            Class::QuotedName,
+            rest.strip_prefix('`').filter(|_| rest.len() < name.len())?,
+        ));
     }
     let rest = text.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
     let word = text[..text.len() - rest.len()].to_ascii_lowercase();
@@ -75,10 +80,15 @@ fn number(text: &str) -> Option<(Class, &str)> {
     let (digits, radix) = text.strip_prefix("0x").map_or((text, 10), |digits| (digits, 16));
     let after_whole = digits.trim_start_matches(|c: char| c.is_digit(radix));
     let rest = after_whole.strip_prefix('.').and_then(after_digits).unwrap_or(after_whole);
-    let exponent = rest.strip_prefix(['e', 'E']).map(|signed| signed.strip_prefix(['+', '-']).unwrap_or(signed));
+    let exponent = rest
+        .strip_prefix(['e', 'E'])
+        .map(|signed| signed.strip_prefix(['+', '-']).unwrap_or(signed));
     let rest = exponent.and_then(after_digits).unwrap_or(rest);
     if rest.len() < after_whole.len() {
-        return Some((Class::Literal(Val::Double(text[..text.len() - rest.len()].parse().ok()?)), rest));
+        return Some((
+            Class::Literal(Val::Double(text[..text.len() - rest.len()].parse().ok()?)),
+            rest,
+        ));
     }
     let value = u64::from_str_radix(&digits[..digits.len() - rest.len()], radix).ok()?;
     Some(
@@ -88,10 +98,14 @@ fn number(text: &str) -> Option<(Class, &str)> {
 }
 
 fn quoted(text: &str, is_raw: bool, is_bytes: bool) -> Option<(Class, &str)> {
-    let (quote, mut rest) = text.split_at(if text.starts_with("'''") || text.starts_with(r#"""""#) { 3 } else { 1 });
+    let (quote, mut rest) =
+        text.split_at(if text.starts_with("'''") || text.starts_with(r#"""""#) { 3 } else { 1 });
     let mut content = Vec::new();
     while !rest.starts_with(quote) {
-        let mut letter = rest.chars().next().filter(|letter| quote.len() == 3 || !matches!(letter, '\n' | '\r'))?;
+        let mut letter = rest
+            .chars()
+            .next()
+            .filter(|letter| quote.len() == 3 || !matches!(letter, '\n' | '\r'))?;
         rest = &rest[letter.len_utf8()..];
         if letter == '\\' && !is_raw {
             (letter, rest) = escape(rest)?;
@@ -102,7 +116,8 @@ fn quoted(text: &str, is_raw: bool, is_bytes: bool) -> Option<(Class, &str)> {
         }
         content.extend(letter.encode_utf8(&mut [0; 4]).bytes());
     }
-    let value = if is_bytes { Val::Bytes(content.into()) } else { String::from_utf8(content).ok()?.into() };
+    let value =
+        if is_bytes { Val::Bytes(content.into()) } else { String::from_utf8(content).ok()?.into() };
     Some((Class::Literal(value), &rest[quote.len()..]))
 }
 
@@ -114,7 +129,9 @@ fn escape(text: &str) -> Option<(char, &str)> {
         'U' => (1..9, 16),
         '0'..='3' => (0..3, 8),
         letter @ ('\\' | '\'' | '"' | '`' | '?') => return Some((letter, &text[1..])),
-        letter => return Some((b"\x07\x08\x0c\n\r\t\x0b"["abfnrtv".find(letter)?].into(), &text[1..])),
+        letter => {
+            return Some((b"\x07\x08\x0c\n\r\t\x0b"["abfnrtv".find(letter)?].into(), &text[1..]));
+        }
     };
     let code = u32::from_str_radix(text.get(digits.clone())?, radix).ok()?;
     Some((char::from_u32(code)?, &text[digits.end..]))

@@ -6,8 +6,7 @@ use crate::error::Issue;
 use crate::value::Val;
 
 /// What may begin an operand, as the messages of Kubernetes' parser list it.
-const OPERAND: &str =
-    "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}";
+const OPERAND: &str = "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}";
 
 /// The characters of an expression, as in cel-go.
 const LENGTH_MAX: usize = 100_000;
@@ -16,7 +15,8 @@ const HEIGHT_MAX: usize = 250;
 /// Brackets and conditionals in one another. Each takes a dozen frames of the parser's stack.
 const NESTING_MAX: usize = 100;
 /// Binary operators, those that bind least first.
-const PRECEDENCE: [&[&str]; 3] = [&["==", "!=", "<", "<=", ">", ">=", "in"], &["+", "-"], &["*", "/", "%"]];
+const PRECEDENCE: [&[&str]; 3] =
+    [&["==", "!=", "<", "<=", ">", ">=", "in"], &["+", "-"], &["*", "/", "%"]];
 
 type Parsed<T = Expr> = Result<T, Issue>;
 
@@ -74,7 +74,9 @@ impl<'s> Parser<'s> {
     }
 
     fn word(&mut self) -> Parsed<&'s str> {
-        let Token { text, class: Class::Word, .. } = *self.peek() else { return Err(self.mismatch("IDENTIFIER")) };
+        let Token { text, class: Class::Word, .. } = *self.peek() else {
+            return Err(self.mismatch("IDENTIFIER"));
+        };
         self.position += 1;
         Ok(text)
     }
@@ -92,7 +94,10 @@ impl<'s> Parser<'s> {
     fn expression(&mut self) -> Parsed {
         self.nesting += 1;
         if self.nesting > NESTING_MAX {
-            return Err(Issue::new(self.peek().at, format!("expression recursion limit exceeded: {NESTING_MAX}")));
+            return Err(Issue::new(
+                self.peek().at,
+                format!("expression recursion limit exceeded: {NESTING_MAX}"),
+            ));
         }
         let mut expr = self.logic(true)?;
         if let Some(at) = self.accept("?") {
@@ -121,7 +126,8 @@ impl<'s> Parser<'s> {
     fn binary(&mut self, level: usize) -> Parsed {
         let Some(operators) = PRECEDENCE.get(level) else { return self.unary() };
         let mut left = self.binary(level + 1)?;
-        while let Some((at, operator)) = operators.iter().find_map(|operator| Some((self.accept(operator)?, *operator)))
+        while let Some((at, operator)) =
+            operators.iter().find_map(|operator| Some((self.accept(operator)?, *operator)))
         {
             let name = if operator == "in" { "@in".to_owned() } else { format!("_{operator}_") };
             left = node(at, Form::Call(name.into()), vec![left, self.binary(level + 1)?])?;
@@ -131,10 +137,13 @@ impl<'s> Parser<'s> {
 
     fn unary(&mut self) -> Parsed {
         let mut operators = Vec::new();
-        while let Some(operator) = ["!_", "-_"].into_iter().find_map(|name| Some((self.accept(&name[..1])?, name))) {
+        while let Some(operator) =
+            ["!_", "-_"].into_iter().find_map(|name| Some((self.accept(&name[..1])?, name)))
+        {
             operators.push(operator);
         }
-        let is_number = matches!(self.peek().class, Class::Integer(_) | Class::Literal(Val::Double(_)));
+        let is_number =
+            matches!(self.peek().class, Class::Integer(_) | Class::Literal(Val::Double(_)));
         let is_negative = is_number && operators.pop_if(|(_, name)| *name == "-_").is_some();
         if self.is_strict {
             if operators.windows(2).any(|pair| pair[0].1 != pair[1].1) {
@@ -145,16 +154,23 @@ impl<'s> Parser<'s> {
         }
         let primary = self.primary(if is_negative { -1 } else { 1 })?;
         let operand = self.postfix(primary)?;
-        operators.into_iter().try_rfold(operand, |operand, (at, name)| node(at, Form::Call(name.into()), vec![operand]))
+        operators.into_iter().try_rfold(operand, |operand, (at, name)| {
+            node(at, Form::Call(name.into()), vec![operand])
+        })
     }
 
     fn postfix(&mut self, mut expr: Expr) -> Parsed {
         loop {
             expr = if let Some(at) = self.accept(".") {
-                let (is_optional, is_word) = (self.accept("?").is_some(), matches!(self.peek().class, Class::Word));
+                let (is_optional, is_word) =
+                    (self.accept("?").is_some(), matches!(self.peek().class, Class::Word));
                 let field = self.field_name()?.into();
                 match if is_word && !is_optional { self.accept("(") } else { None } {
-                    Some(at) => node(at, Form::Method(field), self.sequence(vec![expr], ")", Self::argument)?),
+                    Some(at) => node(
+                        at,
+                        Form::Method(field),
+                        self.sequence(vec![expr], ")", Self::argument)?,
+                    ),
                     None => node(at, Form::Select { field, is_optional }, vec![expr]),
                 }
             } else if let Some(at) = self.accept("[") {
@@ -164,7 +180,11 @@ impl<'s> Parser<'s> {
             } else if self.peek().text == "{"
                 && let Some(name) = expr.qualified_name()
             {
-                node(self.expect("{")?, Form::Map(Some(name)), self.sequence(Vec::new(), "}", Self::field)?)
+                node(
+                    self.expect("{")?,
+                    Form::Map(Some(name)),
+                    self.sequence(Vec::new(), "}", Self::field)?,
+                )
             } else {
                 return Ok(expr);
             }?;
@@ -173,7 +193,9 @@ impl<'s> Parser<'s> {
 
     fn primary(&mut self, sign: i128) -> Parsed {
         let Token { at, text, class } = self.peek().clone();
-        if matches!(class, Class::Symbol | Class::QuotedName | Class::End) && !matches!(text, "(" | "[" | "{" | ".") {
+        if matches!(class, Class::Symbol | Class::QuotedName | Class::End)
+            && !matches!(text, "(" | "[" | "{" | ".")
+        {
             return Err(self.mismatch(OPERAND));
         }
         self.position += 1;
@@ -182,7 +204,9 @@ impl<'s> Parser<'s> {
             (Class::Literal(Val::Double(value)), _) => literal(Val::Double(sign as f64 * value)),
             (Class::Literal(value), _) => literal(value),
             (Class::Integer(magnitude), _) => literal(Val::Int(
-                (sign * i128::from(magnitude)).try_into().map_err(|_| Issue::new(at, "invalid int literal"))?,
+                (sign * i128::from(magnitude))
+                    .try_into()
+                    .map_err(|_| Issue::new(at, "invalid int literal"))?,
             )),
             (_, "true" | "false") => literal(Val::Bool(text == "true")),
             (_, "null") => literal(Val::Null),
@@ -199,7 +223,9 @@ impl<'s> Parser<'s> {
             return Err(Issue::new(at, format!("reserved identifier: {name}")));
         }
         match self.accept("(") {
-            Some(at) => node(at, Form::Call(name.into()), self.sequence(Vec::new(), ")", Self::argument)?),
+            Some(at) => {
+                node(at, Form::Call(name.into()), self.sequence(Vec::new(), ")", Self::argument)?)
+            }
             None => node(at, Form::Identifier(name.into()), Vec::new()),
         }
     }
@@ -240,7 +266,10 @@ impl<'s> Parser<'s> {
 
     fn field(&mut self) -> Parsed<Vec<Expr>> {
         let (mark, name) = (self.accept("?"), self.field_name()?);
-        Ok(vec![node(self.expect(":")?, Form::Literal(name.into()), Vec::new())?, self.marked(mark)?])
+        Ok(vec![
+            node(self.expect(":")?, Form::Literal(name.into()), Vec::new())?,
+            self.marked(mark)?,
+        ])
     }
 
     fn marked(&mut self, mark: Option<usize>) -> Parsed {

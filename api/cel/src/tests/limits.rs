@@ -38,19 +38,28 @@ fn hostile_expressions_end_with_an_error() {
 #[test]
 fn cheap_comparisons_of_huge_values_exhaust_the_budget() {
     let program = Env::new().compile(&doubled("1", "[x, x]", "x == x")).unwrap();
-    assert_eq!(program.eval(&[], &mut Budget::new(10_000)).unwrap_err(), EvalError::BudgetExhausted);
+    assert_eq!(
+        program.eval(&[], &mut Budget::new(10_000)).unwrap_err(),
+        EvalError::BudgetExhausted
+    );
 }
 
 #[test]
 fn the_deepest_expressions_fit_the_stack_of_a_thread() {
     assert_eq!(run(&("1 + ".repeat(249) + "1")), Ok(json!(250)));
-    assert_eq!(run(&format!("{}true{}", "[1].all(x, ".repeat(98), ")".repeat(98))), Ok(json!(true)));
+    assert_eq!(
+        run(&format!("{}true{}", "[1].all(x, ".repeat(98), ")".repeat(98))),
+        Ok(json!(true))
+    );
 }
 
 #[test]
 fn estimates_follow_the_bounds_of_the_schema() {
     for (schema, expected) in [
-        (json!({"type": "array", "maxItems": 10, "items": {"type": "string", "maxLength": 10}}), 2 + 10 * (4 + 4)),
+        (
+            json!({"type": "array", "maxItems": 10, "items": {"type": "string", "maxLength": 10}}),
+            2 + 10 * (4 + 4),
+        ),
         (json!({"type": "array", "items": {"type": "string"}}), 2 + 1_048_575 * (4 + 314_573)),
     ] {
         let env = Env::new().variable("self", Type::from_schema(&schema, false));

@@ -5,7 +5,9 @@ mod properties;
 
 use api_json::{Value, json};
 
-use crate::{AccessCheck, Activation, Authorizer, Budget, Decision, DeviceSelector, Env, Type, Val};
+use crate::{
+    AccessCheck, Activation, Authorizer, Budget, Decision, DeviceSelector, Env, Type, Val,
+};
 
 const BUDGET: u64 = 10_000_000;
 
@@ -14,7 +16,8 @@ struct Reader;
 
 impl Authorizer for Reader {
     fn check(&self, check: &AccessCheck) -> Decision {
-        let reason = format!("{}{}/{}/{}", check.path, check.group, check.resource, check.namespace);
+        let reason =
+            format!("{}{}/{}/{}", check.path, check.group, check.resource, check.namespace);
         Decision { allowed: check.verb == "get", reason, error: String::new() }
     }
 }
@@ -27,10 +30,16 @@ fn run(source: &str) -> Result<Value, String> {
 fn run_in(env: Env, source: &str) -> Result<Value, String> {
     let fixture: Value = api_json::from_slice(include_bytes!("object.json")).unwrap();
     let (ty, object) = (Type::from_schema(&fixture["schema"], true), &fixture["object"]);
-    let env = env.variable("self", ty.clone()).variable("any", Type::Dyn).variable("authorizer", Type::AUTHORIZER);
+    let env = env
+        .variable("self", ty.clone())
+        .variable("any", Type::Dyn)
+        .variable("authorizer", Type::AUTHORIZER);
     let program = env.compile(source).map_err(|error| error.to_string())?;
-    let variables =
-        [("self", Val::typed(object, &ty)), ("any", Val::json(object)), ("authorizer", Val::authorizer(&Reader))];
+    let variables = [
+        ("self", Val::typed(object, &ty)),
+        ("any", Val::json(object)),
+        ("authorizer", Val::authorizer(&Reader)),
+    ];
     program
         .eval(&variables, &mut Budget::new(BUDGET))
         .and_then(|value| value.to_json())
@@ -38,8 +47,12 @@ fn run_in(env: Env, source: &str) -> Result<Value, String> {
 }
 
 fn cases() -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
-    let lines = include_str!("expressions.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-    lines.map(|line| line.split_once(" => ").map_or((line, None), |(source, error)| (source, Some(error))))
+    let lines = include_str!("expressions.txt")
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'));
+    lines.map(|line| {
+        line.split_once(" => ").map_or((line, None), |(source, error)| (source, Some(error)))
+    })
 }
 
 #[test]
@@ -65,8 +78,14 @@ fn new_expressions_are_refused_where_stored_ones_run() {
         ("self.metadata != self.keyed[0]", "no matching overload for '_!=_'"),
         ("self.`x-y` == 'z'", "undefined field 'x-y'"),
         ("[1].all(x, x, true)", "duplicate variable name: x"),
-        ("true || '%d'.format(['a']) == ''", "decimal clause can only be used on integers, was given string"),
-        ("'%s'.format([1, 2]) == '1'", "too many arguments supplied to string.format (expected 1, got 2)"),
+        (
+            "true || '%d'.format(['a']) == ''",
+            "decimal clause can only be used on integers, was given string",
+        ),
+        (
+            "'%s'.format([1, 2]) == '1'",
+            "too many arguments supplied to string.format (expected 1, got 2)",
+        ),
         ("true || bool('yes')", "program instantiation failed: type conversion error"),
         (r"!'ll'.matches(r'(l)\1')", "invalid matches argument"),
         ("'a'.find('(a{40}){40}') == ''", "invalid repeat count"),
@@ -92,15 +111,21 @@ fn errors_point_at_their_place() {
 fn all_faults_of_the_first_pass_are_reported() {
     for (source, expected) in [
         ("b == a", &["1:1: undeclared reference to 'b'", "1:6: undeclared reference to 'a'"][..]),
-        ("1 && self.z.y.size() > 0", &["1:1: expected type 'bool' but found 'int'", "1:10: undefined field 'z'"]),
-        ("[1].all(x, y) && x", &["1:12: undeclared reference to 'y'", "1:18: undeclared reference to 'x'"]),
+        (
+            "1 && self.z.y.size() > 0",
+            &["1:1: expected type 'bool' but found 'int'", "1:10: undefined field 'z'"],
+        ),
+        (
+            "[1].all(x, y) && x",
+            &["1:12: undeclared reference to 'y'", "1:18: undeclared reference to 'x'"],
+        ),
         ("[a, 1].size() == duration('').getHours()", &["1:2: undeclared reference to 'a'"]),
         ("a && has(b)", &["1:10: invalid argument to has() macro"]),
     ] {
         let error = run_in(Env::new().strict(), source).unwrap_err();
         let found: Vec<&str> = error.split("ERROR: <input>:").skip(1).collect();
-        let is_same =
-            found.len() == expected.len() && found.iter().zip(expected).all(|(it, start)| it.starts_with(start));
+        let is_same = found.len() == expected.len()
+            && found.iter().zip(expected).all(|(it, start)| it.starts_with(start));
         assert!(is_same, "{source}: {error}");
     }
     let many = run(&format!("[{}]", "a, ".repeat(2000))).unwrap_err();
@@ -116,7 +141,8 @@ fn constructors_become_json() {
 #[test]
 fn composed_variables_run_once_and_only_when_used() {
     let compile = |source| Env::new().compile(source).unwrap();
-    let composed = [("dear".into(), compile("lists.range(1000).size()")), ("broken".into(), compile("1 / 0"))];
+    let composed =
+        [("dear".into(), compile("lists.range(1000).size()")), ("broken".into(), compile("1 / 0"))];
     let env = Env::new().composed("dear", 0, Type::Int).composed("broken", 1, Type::Int);
     let (mut activation, mut budget) = (Activation::new(&[], &composed), Budget::new(1500));
     let mut eval = |source| activation.eval(&env.compile(source).unwrap(), &mut budget);
@@ -137,6 +163,10 @@ fn device_selectors_see_attributes_by_domain() {
         ("has(device.attributes['other.io'].model)", Some(false)),
         ("device.attributes['other.io'].model", None),
     ] {
-        assert_eq!(DeviceSelector::compile(source).unwrap().matches("gpu.io", &device).ok(), expected, "{source}");
+        assert_eq!(
+            DeviceSelector::compile(source).unwrap().matches("gpu.io", &device).ok(),
+            expected,
+            "{source}"
+        );
     }
 }

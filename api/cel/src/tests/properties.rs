@@ -10,19 +10,27 @@ use crate::{Budget, Env, Type, Val};
 
 /// Arithmetic, and its value unless it overflows or divides by zero.
 fn arithmetic() -> impl Strategy<Value = (String, Option<i64>)> {
-    let leaf = prop_oneof![-9_i64..9, any::<i64>()].prop_map(|number| (number.to_string(), Some(number)));
+    let leaf =
+        prop_oneof![-9_i64..9, any::<i64>()].prop_map(|number| (number.to_string(), Some(number)));
     leaf.prop_recursive(4, 16, 2, |inner| {
         (inner.clone(), 0_usize..4, inner).prop_map(|((left, a), index, (right, b))| {
-            let operation = [i64::checked_add, i64::checked_sub, i64::checked_mul, i64::checked_div][index];
-            (format!("({left} {} {right})", ["+", "-", "*", "/"][index]), a.zip(b).and_then(|(a, b)| operation(a, b)))
+            let operation =
+                [i64::checked_add, i64::checked_sub, i64::checked_mul, i64::checked_div][index];
+            (
+                format!("({left} {} {right})", ["+", "-", "*", "/"][index]),
+                a.zip(b).and_then(|(a, b)| operation(a, b)),
+            )
         })
     })
 }
 
 fn json() -> impl Strategy<Value = Value> {
     let integer = prop_oneof![-2_i64..5, Just(i64::MIN), Just(i64::MAX)];
-    let leaf =
-        prop_oneof![Just(Value::Null), integer.prop_map(Value::from), "[aé1%.:/\\[\\\\{-]{0,5}".prop_map(Value::from)];
+    let leaf = prop_oneof![
+        Just(Value::Null),
+        integer.prop_map(Value::from),
+        "[aé1%.:/\\[\\\\{-]{0,5}".prop_map(Value::from)
+    ];
     leaf.prop_recursive(2, 8, 3, |inner| {
         let object = prop::collection::btree_map("[a-c]", inner.clone(), 0..3)
             .prop_map(|fields| Value::Object(fields.into_iter().collect()));
@@ -31,7 +39,8 @@ fn json() -> impl Strategy<Value = Value> {
 }
 
 fn eval(source: &str, values: &[Value; 3]) -> Option<Value> {
-    let env = ["a", "b", "c"].into_iter().fold(Env::new(), |env, name| env.variable(name, Type::Dyn));
+    let env =
+        ["a", "b", "c"].into_iter().fold(Env::new(), |env, name| env.variable(name, Type::Dyn));
     let variables: Vec<_> = ["a", "b", "c"].into_iter().zip(values.iter().map(Val::json)).collect();
     let program = env.compile(source).unwrap();
     let value = program.eval(&variables, &mut Budget::new(BUDGET)).ok()?;

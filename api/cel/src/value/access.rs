@@ -94,7 +94,11 @@ impl Type {
 impl<'a> Val<'a> {
     /// The variable `authorizer`.
     pub fn authorizer(authorizer: &'a dyn Authorizer) -> Self {
-        Self::Check(Arc::new(CheckBuilder { authorizer, stage: Stage::Authorizer, check: AccessCheck::default() }))
+        Self::Check(Arc::new(CheckBuilder {
+            authorizer,
+            stage: Stage::Authorizer,
+            check: AccessCheck::default(),
+        }))
     }
 
     /// The variable `authorizer.requestResource`.

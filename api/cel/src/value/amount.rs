@@ -16,11 +16,13 @@ impl Amount {
     /// A quantity and the text that it was read from.
     pub(crate) fn written(quantity: Quantity, text: &str) -> Self {
         let text = text.trim_start_matches(['+', '-']).trim_start_matches('0');
-        let (number, suffix) =
-            text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
+        let (number, suffix) = text
+            .split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
         let (digits, decimals) = (whole.len().max(1), fraction.len());
-        let thousands = |suffixes: [&str; 6]| suffixes.iter().position(|known| *known == suffix).map(|index| index + 1);
+        let thousands = |suffixes: [&str; 6]| {
+            suffixes.iter().position(|known| *known == suffix).map(|index| index + 1)
+        };
         let is_integral = match thousands(["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"]) {
             Some(power) => decimals == 0 && digits + 3 * power < 15,
             None => {
@@ -30,14 +32,19 @@ impl Amount {
                 } else {
                     named.or_else(|| suffix.get(1..)?.parse::<i64>().ok()?.try_into().ok())
                 };
-                digits + decimals <= DIGITS_MAX && exponent.is_some_and(|exponent| exponent >= decimals)
+                digits + decimals <= DIGITS_MAX
+                    && exponent.is_some_and(|exponent| exponent >= decimals)
             }
         };
         Self { quantity, is_integral }
     }
 
     /// A sum or a difference. Zero leaves the other side as it was written.
-    pub(crate) fn combine(self, other: Self, operation: fn(Quantity, Quantity) -> Quantity) -> Self {
+    pub(crate) fn combine(
+        self,
+        other: Self,
+        operation: fn(Quantity, Quantity) -> Quantity,
+    ) -> Self {
         let is_integral = match (self.quantity.sign().is_eq(), other.quantity.sign().is_eq()) {
             (_, true) => self.is_integral,
             (true, false) => other.is_integral,

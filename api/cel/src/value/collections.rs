@@ -97,13 +97,20 @@ pub enum Map<'a> {
 }
 
 impl<'a> Map<'a> {
-    pub(crate) fn build(pairs: Vec<(Val<'a>, Val<'a>)>, default: Option<Val<'a>>) -> Result<Val<'a>> {
+    pub(crate) fn build(
+        pairs: Vec<(Val<'a>, Val<'a>)>,
+        default: Option<Val<'a>>,
+    ) -> Result<Val<'a>> {
         let depth = 1 + pairs.iter().map(|(_, value)| value.depth()).max().unwrap_or(0);
         let mut entries = BTreeMap::new();
         for (key, value) in pairs {
-            let index = Key::of(&key).ok_or_else(|| failed(format!("unsupported key type: {}", key.type_name())))?;
+            let index = Key::of(&key)
+                .ok_or_else(|| failed(format!("unsupported key type: {}", key.type_name())))?;
             if let Some((key, _)) = entries.insert(index, (key, value)) {
-                return Err(failed(format!("insert failed: key {} already exists", key.to_text()?)));
+                return Err(failed(format!(
+                    "insert failed: key {} already exists",
+                    key.to_text()?
+                )));
             }
         }
         Ok(Val::Map(Self::Built { entries: entries.into(), depth, default: default.map(Arc::new) }))
@@ -126,21 +133,26 @@ impl<'a> Map<'a> {
 
     pub(crate) fn get(&self, key: &Val<'_>) -> Option<Val<'a>> {
         match self {
-            Self::Json(fields, ty) => key.as_str().and_then(|name| member(ty, name, fields.get(name)?)),
-            Self::Built { entries, .. } => entries.get(&Key::of(key)?).map(|(_, value)| value.clone()),
+            Self::Json(fields, ty) => {
+                key.as_str().and_then(|name| member(ty, name, fields.get(name)?))
+            }
+            Self::Built { entries, .. } => {
+                entries.get(&Key::of(key)?).map(|(_, value)| value.clone())
+            }
         }
     }
 
     pub(crate) fn get_or_default(&self, key: &Val<'_>) -> Option<Val<'a>> {
-        self.get(key)
-            .or_else(|| if let Self::Built { default, .. } = self { default.as_deref().cloned() } else { None })
+        self.get(key).or_else(|| {
+            if let Self::Built { default, .. } = self { default.as_deref().cloned() } else { None }
+        })
     }
 
     pub(crate) fn iter(&self) -> Box<dyn Iterator<Item = (Val<'a>, Val<'a>)> + '_> {
         match self {
-            Self::Json(fields, ty) => Box::new(
-                fields.iter().filter_map(|(name, value)| Some((Val::String(name.clone()), member(ty, name, value)?))),
-            ),
+            Self::Json(fields, ty) => Box::new(fields.iter().filter_map(|(name, value)| {
+                Some((Val::String(name.clone()), member(ty, name, value)?))
+            })),
             Self::Built { entries, .. } => Box::new(entries.values().cloned()),
         }
     }
@@ -148,7 +160,9 @@ impl<'a> Map<'a> {
 
 fn member<'a>(parent: &'a Type, name: &str, value: &'a Value) -> Option<Val<'a>> {
     match parent {
-        Type::Object(_, fields) => (!value.is_null()).then(|| Val::typed(value, fields.get(name).unwrap_or(&DYN))),
+        Type::Object(_, fields) => {
+            (!value.is_null()).then(|| Val::typed(value, fields.get(name).unwrap_or(&DYN)))
+        }
         _ => Some(Val::typed(value, parent.item())),
     }
 }

@@ -40,7 +40,10 @@ impl Val<'_> {
             (Self::Int(_) | Self::Uint(_), Self::Int(_) | Self::Uint(_)) => {
                 self.whole_number().cmp(&other.whole_number())
             }
-            _ => self.number()?.partial_cmp(&other.number()?).ok_or_else(|| failed("NaN values cannot be ordered"))?,
+            _ => self
+                .number()?
+                .partial_cmp(&other.number()?)
+                .ok_or_else(|| failed("NaN values cannot be ordered"))?,
         })
     }
 
@@ -67,8 +70,9 @@ impl Val<'_> {
     /// The text that tells an item from the others of an unordered list.
     pub(crate) fn identity(&self, keys: &[Text], meter: &mut Meter) -> Result<String> {
         let Self::Map(map) = self else { return Ok(self.metered_json(meter)?.to_string()) };
-        let fields =
-            map.iter().filter(|(name, _)| keys.is_empty() || keys.iter().any(|key| name.as_str() == Some(key)));
+        let fields = map.iter().filter(|(name, _)| {
+            keys.is_empty() || keys.iter().any(|key| name.as_str() == Some(key))
+        });
         meter.step(map.len())?;
         Ok(Map::build(fields.collect(), None)?.metered_json(meter)?.to_string())
     }
@@ -83,7 +87,10 @@ fn lists_equal<'a>(a: &List<'a>, b: &List<'a>, meter: &mut Meter) -> Result<bool
     Ok(a.len() == b.len() && all_equal(a.into_values().zip(b.into_values()), meter)?)
 }
 
-fn all_equal<'a>(pairs: impl Iterator<Item = (Val<'a>, Val<'a>)>, meter: &mut Meter) -> Result<bool> {
+fn all_equal<'a>(
+    pairs: impl Iterator<Item = (Val<'a>, Val<'a>)>,
+    meter: &mut Meter,
+) -> Result<bool> {
     for (a, b) in pairs {
         if !a.equals(&b, meter)? {
             return Ok(false);

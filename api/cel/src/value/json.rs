@@ -21,12 +21,16 @@ impl<'a> Val<'a> {
         match value {
             Value::Null => Self::Null,
             Value::Bool(value) => Self::Bool(*value),
-            Value::Number(number) => match (number.as_i64(), number.as_f64().unwrap_or(f64::NAN), ty) {
-                (None, float, Type::Int) => Self::Int(float as i64),
-                (None, float, _) | (_, float, Type::Double) => Self::Double(float),
-                (Some(integer), ..) => Self::Int(integer),
-            },
-            Value::String(text) => Self::formatted(text, ty).unwrap_or_else(|| Self::String(text.clone())),
+            Value::Number(number) => {
+                match (number.as_i64(), number.as_f64().unwrap_or(f64::NAN), ty) {
+                    (None, float, Type::Int) => Self::Int(float as i64),
+                    (None, float, _) | (_, float, Type::Double) => Self::Double(float),
+                    (Some(integer), ..) => Self::Int(integer),
+                }
+            }
+            Value::String(text) => {
+                Self::formatted(text, ty).unwrap_or_else(|| Self::String(text.clone()))
+            }
             Value::Array(items) => Self::List(List::Json(items, ty)),
             Value::Object(fields) => Self::Map(Map::Json(fields, ty)),
         }
@@ -36,7 +40,9 @@ impl<'a> Val<'a> {
         match ty {
             Type::Bytes => Some(Self::Bytes(STANDARD.decode(text).ok()?.into())),
             Type::Duration => api_duration::parse_words_ns(text).map(Self::Duration),
-            Type::Timestamp => time::parse_timestamp(text).or_else(|| Some(Self::Timestamp(text.parse().ok()?, 0))),
+            Type::Timestamp => {
+                time::parse_timestamp(text).or_else(|| Some(Self::Timestamp(text.parse().ok()?, 0)))
+            }
             _ => None,
         }
     }
@@ -57,7 +63,9 @@ impl<'a> Val<'a> {
             Self::Double(value) => (*value).into(),
             Self::Bytes(bytes) => STANDARD.encode(bytes).into(),
             Self::Quantity(amount) => amount.quantity.to_string().into(),
-            Self::List(list) => list.iter().map(|item| item.metered_json(meter)).collect::<Result<_>>()?,
+            Self::List(list) => {
+                list.iter().map(|item| item.metered_json(meter)).collect::<Result<_>>()?
+            }
             Self::Map(map) => {
                 let field = |(key, value): (Self, Self)| {
                     meter.allocate(key.size())?;
@@ -91,7 +99,10 @@ impl<'a> Val<'a> {
 /// As Go's `%g` writes it: `0.0001` and `1e-05`, `100000` and `1e+06`.
 fn double_text(number: f64) -> String {
     let scientific = format!("{number:e}");
-    match scientific.split_once('e').and_then(|(digits, exponent)| Some((digits, exponent.parse::<i32>().ok()?))) {
+    match scientific
+        .split_once('e')
+        .and_then(|(digits, exponent)| Some((digits, exponent.parse::<i32>().ok()?)))
+    {
         Some((_, -4..6)) => number.to_string(),
         Some((digits, exponent)) => format!("{digits}e{exponent:+03}"),
         None if number.is_nan() => "NaN".to_owned(),

@@ -16,10 +16,17 @@ impl Version {
         let is_labelled = text.contains(['+', '-']);
         let (text, _) = split_identifiers(text, '+')?;
         let (core, prerelease) = split_identifiers(text, '-')?;
-        let is_padded =
-            |part: &str| part.len() > 1 && part.starts_with('0') && part.bytes().all(|byte| byte.is_ascii_digit());
+        let is_padded = |part: &str| {
+            part.len() > 1
+                && part.starts_with('0')
+                && part.bytes().all(|byte| byte.is_ascii_digit())
+        };
         let is_whole = core.split('.').count() == 3;
-        let is_sound = if normalize { is_whole || !is_labelled } else { is_whole && !core.split('.').any(is_padded) };
+        let is_sound = if normalize {
+            is_whole || !is_labelled
+        } else {
+            is_whole && !core.split('.').any(is_padded)
+        };
         if !is_sound || prerelease.split('.').any(is_padded) {
             return None;
         }
@@ -44,7 +51,8 @@ impl Version {
 
 fn split_identifiers(text: &str, separator: char) -> Option<(&str, &str)> {
     let Some((before, after)) = text.split_once(separator) else { return Some((text, "")) };
-    let is_sound =
-        |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    let is_sound = |part: &str| {
+        !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+    };
     after.split('.').all(is_sound).then_some((before, after))
 }

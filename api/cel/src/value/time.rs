@@ -14,8 +14,8 @@ pub(crate) fn parse_timestamp(text: &str) -> Option<Val<'static>> {
         Some(local) => (local, "+00:00"),
         None => text.split_at_checked(text.len().checked_sub("+00:00".len())?)?,
     };
-    let is_sound =
-        offset.starts_with(['+', '-']) && ("0000-00-00T00:00:00".len()..TEXT_BYTES_MAX).contains(&local.len());
+    let is_sound = offset.starts_with(['+', '-'])
+        && ("0000-00-00T00:00:00".len()..TEXT_BYTES_MAX).contains(&local.len());
     let local: DateTime = is_sound.then(|| local.parse().ok())??;
     let offset = parse_offset(offset)?;
     let time = local.checked_sub(offset).ok().filter(|time| time.year() >= 1)?;
@@ -36,6 +36,7 @@ pub(crate) fn format_timestamp(time: DateTime, east_min: i16) -> String {
 /// `+01:00`.
 pub(crate) fn parse_offset(text: &str) -> Option<SignedDuration> {
     let (hours, minutes) = text.strip_prefix('-').unwrap_or(text).split_once(':')?;
-    let minutes = 60 * i64::from(hours.parse::<u8>().ok()?) + i64::from(minutes.parse::<u8>().ok()?);
+    let minutes =
+        60 * i64::from(hours.parse::<u8>().ok()?) + i64::from(minutes.parse::<u8>().ok()?);
     Some(SignedDuration::from_mins(if text.starts_with('-') { -minutes } else { minutes }))
 }

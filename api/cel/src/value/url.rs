@@ -44,7 +44,11 @@ impl Url {
     }
 
     pub(crate) fn hostname_and_port(&self) -> (&str, &str) {
-        let (name, port) = self.host.rsplit_once(':').filter(|_| !self.host.ends_with(']')).unwrap_or((&self.host, ""));
+        let (name, port) = self
+            .host
+            .rsplit_once(':')
+            .filter(|_| !self.host.ends_with(']'))
+            .unwrap_or((&self.host, ""));
         (name.trim_matches(['[', ']']), port)
     }
 }

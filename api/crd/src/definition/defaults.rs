@@ -11,7 +11,9 @@ pub(super) fn validate(node: &Node, at: Path<'_>, findings: &mut Findings) {
         value(node, &default.value, at.field("default"), findings);
     }
     // Metadata is not pruned by its schema.
-    for (name, below) in node.properties.iter().filter(|(name, _)| !node.is_resource || name != "metadata") {
+    for (name, below) in
+        node.properties.iter().filter(|(name, _)| !node.is_resource || name != "metadata")
+    {
         validate(below, at.field("properties").key(name), findings);
     }
     if let Some(below) = &node.items {
@@ -35,7 +37,11 @@ fn value(node: &Node, default: &Value, at: Path<'_>, findings: &mut Findings) {
         rules::validate(node, &value, Some(&value), Place::Root, &mut causes, &mut Vec::new());
     }
     for cause in &mut causes {
-        cause.field = if cause.field == "<nil>" { at.to_string() } else { at.field(&cause.field).to_string() };
+        cause.field = if cause.field == "<nil>" {
+            at.to_string()
+        } else {
+            at.field(&cause.field).to_string()
+        };
     }
     findings.extend(causes);
 }

@@ -10,7 +10,8 @@ use super::{list_types, rules, walk};
 
 const PRESERVES: &str = "x-kubernetes-preserve-unknown-fields";
 const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
-const UNSUPPORTED: [&str; 6] = ["id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"];
+const UNSUPPORTED: [&str; 6] =
+    ["id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"];
 
 /// Keywords at the root that would tie the status to the rest, which is written apart from it.
 const NOT_BESIDE_STATUS: [&str; 22] = [
@@ -43,8 +44,7 @@ const PATTERNS_MAX: usize = 1000;
 
 pub(super) fn validate_root(root: &Value, has_status: bool, at: Path<'_>, findings: &mut Findings) {
     if has_status && has(root, "type") && root["type"] != "object" {
-        let why =
-            r#"only "object" is allowed as the type at the root of the schema if the status subresource is enabled"#;
+        let why = r#"only "object" is allowed as the type at the root of the schema if the status subresource is enabled"#;
         findings.invalid(at.field("type"), &root["type"], why);
     } else if has_status && NOT_BESIDE_STATUS.iter().any(|keyword| has(root, keyword)) {
         let why = "only [Description Type Format Title Maximum ExclusiveMaximum Minimum ExclusiveMinimum MaxLength MinLength Pattern MaxItems MinItems UniqueItems MultipleOf Required Items Properties ExternalDocs Example XPreserveUnknownFields XValidations] fields are allowed at the root of the schema if the status subresource is enabled";
@@ -54,13 +54,19 @@ pub(super) fn validate_root(root: &Value, has_status: bool, at: Path<'_>, findin
         findings.forbidden(at.field("nullable"), "nullable cannot be true at the root");
     }
     for name in ["apiVersion", "kind", "metadata"] {
-        without_defaults(&root["properties"][name], name, at.field("properties").key(name), findings);
+        without_defaults(
+            &root["properties"][name],
+            name,
+            at.field("properties").key(name),
+            findings,
+        );
     }
 }
 
 fn without_defaults(schema: &Value, top_level: &str, at: Path<'_>, findings: &mut Findings) {
     if has(schema, "default") {
-        findings.forbidden(at.field("default"), &format!("must not be set in top-level {top_level}"));
+        findings
+            .forbidden(at.field("default"), &format!("must not be set in top-level {top_level}"));
     }
     walk::parts(schema, at, |below, at| without_defaults(below, top_level, at, findings));
 }
@@ -68,8 +74,9 @@ fn without_defaults(schema: &Value, top_level: &str, at: Path<'_>, findings: &mu
 /// The first keyword that keeps a schema from being read as a structural one.
 pub(super) fn unreadable(schema: &Value) -> Option<&'static str> {
     let mut found = UNSUPPORTED.into_iter().chain(["$schema"]).find(|keyword| has(schema, keyword));
-    found =
-        found.or(schema["items"].is_array().then_some("items")).or((schema[PRESERVES] == false).then_some(PRESERVES));
+    found = found
+        .or(schema["items"].is_array().then_some("items"))
+        .or((schema[PRESERVES] == false).then_some(PRESERVES));
     walk::below(schema, Path::root(""), |below, _| found = found.or_else(|| unreadable(below)));
     found
 }
@@ -78,11 +85,17 @@ pub(super) fn validate_patterns(root: &Value, at: Path<'_>, findings: &mut Findi
     let mut seen = BTreeSet::new();
     patterns(root, at, &mut seen, findings);
     if seen.len() > PATTERNS_MAX {
-        findings.forbidden(at, &format!("must not have more than {PATTERNS_MAX} different patterns"));
+        findings
+            .forbidden(at, &format!("must not have more than {PATTERNS_MAX} different patterns"));
     }
 }
 
-fn patterns<'s>(schema: &'s Value, at: Path<'_>, seen: &mut BTreeSet<&'s str>, findings: &mut Findings) {
+fn patterns<'s>(
+    schema: &'s Value,
+    at: Path<'_>,
+    seen: &mut BTreeSet<&'s str>,
+    findings: &mut Findings,
+) {
     if let Some(pattern) = schema["pattern"].as_str() {
         let is_first = seen.insert(pattern) && seen.len() <= PATTERNS_MAX;
         let compile = || if is_first { api_cel::compile_regex(pattern).map(drop) } else { Ok(()) };
@@ -108,17 +121,25 @@ fn supported(schema: &Value, at: Path<'_>, findings: &mut Findings) {
     for keyword in UNSUPPORTED.into_iter().filter(|keyword| has(schema, keyword)) {
         findings.forbidden(at.field(keyword), &format!("{keyword} is not supported"));
     }
-    let is_mixed =
-        count(schema, "properties") > 0 && schema.get("additionalProperties").is_some_and(|found| *found != true);
+    let is_mixed = count(schema, "properties") > 0
+        && schema.get("additionalProperties").is_some_and(|found| *found != true);
     for (keyword, is_wrong, why) in [
-        ("type", schema["type"] == "null", "type cannot be set to null, use nullable as an alternative"),
+        (
+            "type",
+            schema["type"] == "null",
+            "type cannot be set to null, use nullable as an alternative",
+        ),
         ("items", schema["items"].is_array(), "items must be a schema object and not an array"),
         (
             "uniqueItems",
             is_true(schema, "uniqueItems"),
             "uniqueItems cannot be set to true since the runtime complexity becomes quadratic",
         ),
-        ("additionalProperties", is_mixed, "additionalProperties and properties are mutual exclusive"),
+        (
+            "additionalProperties",
+            is_mixed,
+            "additionalProperties and properties are mutual exclusive",
+        ),
     ] {
         if is_wrong {
             findings.forbidden(at.field(keyword), why);

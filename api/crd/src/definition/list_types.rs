@@ -13,9 +13,10 @@ const MAP_TYPE: &str = "x-kubernetes-map-type";
 const KEYS: &str = "x-kubernetes-list-map-keys";
 
 pub(super) fn validate(schema: &Value, at: Path<'_>, findings: &mut Findings) {
-    for (keyword, ty, known) in
-        [(MAP_TYPE, "object", &["atomic", "granular"][..]), (LIST_TYPE, "array", &["atomic", "set", "map"])]
-    {
+    for (keyword, ty, known) in [
+        (MAP_TYPE, "object", &["atomic", "granular"][..]),
+        (LIST_TYPE, "array", &["atomic", "set", "map"]),
+    ] {
         if let Some(found) = schema[keyword].as_str() {
             demand(schema, "type", ty, &format!("{keyword} is specified"), at, findings);
             findings.one_of(at.field(keyword), found, known);
@@ -31,7 +32,10 @@ pub(super) fn validate(schema: &Value, at: Path<'_>, findings: &mut Findings) {
         _ => return,
     }
     if is_true(&schema["items"], "nullable") {
-        findings.forbidden(at.field("items.nullable"), &format!("cannot be nullable when {LIST_TYPE} is {list_type}"));
+        findings.forbidden(
+            at.field("items.nullable"),
+            &format!("cannot be nullable when {LIST_TYPE} is {list_type}"),
+        );
     }
 }
 
@@ -57,14 +61,19 @@ fn map(schema: &Value, at: Path<'_>, findings: &mut Findings) {
         findings.required(at.field(KEYS), &format!("must not be empty if {LIST_TYPE} is map"));
     }
     if item.is_null() {
-        return findings.required(at.field("items"), &format!("must have a schema if {LIST_TYPE} is map"));
+        return findings
+            .required(at.field("items"), &format!("must have a schema if {LIST_TYPE} is map"));
     }
     if item["type"] != "object" {
         let why = format!("must be object if parent array's {LIST_TYPE} is map");
         return findings.invalid(at.field("items.type"), text(item, "type"), &why);
     }
     if keys.iter().any(|key| !has(&item["properties"], key)) {
-        findings.invalid(at.field(KEYS), &schema[KEYS], "entries must all be names of item properties");
+        findings.invalid(
+            at.field(KEYS),
+            &schema[KEYS],
+            "entries must all be names of item properties",
+        );
     }
     if keys.len() < items(schema, KEYS).len() {
         findings.invalid(at.field(KEYS), &schema[KEYS], "must not contain duplicate entries");
@@ -86,10 +95,15 @@ fn key(item: &Value, name: &str, at: Path<'_>, findings: &mut Findings) {
     if !has(key, "default") && !items(item, "required").iter().any(|required| required == name) {
         findings.required(
             at.field("default"),
-            &format!("this property is in {KEYS}, so it must have a default or be a required property"),
+            &format!(
+                "this property is in {KEYS}, so it must have a default or be a required property"
+            ),
         );
     }
     if is_true(key, "nullable") {
-        findings.forbidden(at.field("nullable"), &format!("this property is in {KEYS}, so it cannot be nullable"));
+        findings.forbidden(
+            at.field("nullable"),
+            &format!("this property is in {KEYS}, so it cannot be nullable"),
+        );
     }
 }

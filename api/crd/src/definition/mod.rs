@@ -32,7 +32,9 @@ pub fn validate_schemas(crd: &Value, old: Option<&Value>) -> Causes {
     let known = old.map(|old| items(&old["spec"], "versions")).unwrap_or_default();
     let mut precedents = None;
     each_schema(crd, |version, at| {
-        let Some(schema) = Schema::of(version, at).filter(|_| !known.contains(version)) else { return };
+        let Some(schema) = Schema::of(version, at).filter(|_| !known.contains(version)) else {
+            return;
+        };
         let causes = schema.validate(&Precedents::default());
         findings.extend(match old.filter(|_| !causes.is_empty()) {
             Some(old) => schema.validate(precedents.get_or_insert_with(|| precedents_of(old))),
@@ -81,7 +83,9 @@ impl<'a> Schema<'a> {
             causes = precedents.unprecedented(self.defaults());
         }
         if causes.is_empty() {
-            causes = self.findings(|at, findings| rules::validate(self.root, at, &keywords, precedents, findings));
+            causes = self.findings(|at, findings| {
+                rules::validate(self.root, at, &keywords, precedents, findings)
+            });
         }
         [keywords, causes].concat()
     }
@@ -109,7 +113,10 @@ impl<'a> Schema<'a> {
             defaults::validate(&Node::root(self.root), at, findings);
             // A default of the whole object is an object of some kind.
             let default = self.root.get("default").filter(|default| default.is_object());
-            for name in ["apiVersion", "kind"].into_iter().filter(|name| default.is_some_and(|d| !has(d, name))) {
+            for name in ["apiVersion", "kind"]
+                .into_iter()
+                .filter(|name| default.is_some_and(|d| !has(d, name)))
+            {
                 findings.required(at.field("default").field(name), "");
             }
         })

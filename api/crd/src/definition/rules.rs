@@ -31,14 +31,31 @@ pub(super) fn validate_sources(schema: &Value, at: Path<'_>, findings: &mut Find
         if rule.is_empty() {
             findings.required(at.field("rule"), "rule is not specified");
         } else if has(source, "message") && message.is_empty() {
-            findings.invalid(at.field("message"), &source["message"], "must be non-empty if specified");
+            findings.invalid(
+                at.field("message"),
+                &source["message"],
+                "must be non-empty if specified",
+            );
         } else if message.contains(['\n', '\r']) {
-            findings.invalid(at.field("message"), &source["message"], "must not contain line breaks");
+            findings.invalid(
+                at.field("message"),
+                &source["message"],
+                "must not contain line breaks",
+            );
         } else if rule.contains(['\n', '\r']) && message.is_empty() {
-            findings.required(at.field("message"), "message must be specified if rule contains line breaks");
+            findings.required(
+                at.field("message"),
+                "message must be specified if rule contains line breaks",
+            );
         }
-        if source["messageExpression"].as_str().is_some_and(|expression| expression.trim().is_empty()) {
-            findings.required(at.field("messageExpression"), "messageExpression must be non-empty if specified");
+        if source["messageExpression"]
+            .as_str()
+            .is_some_and(|expression| expression.trim().is_empty())
+        {
+            findings.required(
+                at.field("messageExpression"),
+                "messageExpression must be non-empty if specified",
+            );
         }
         if let Some(reason) = source["reason"].as_str() {
             findings.one_of(at.field("reason"), reason, &REASONS.map(Reason::as_str));
@@ -57,14 +74,25 @@ pub(super) fn validate_sources(schema: &Value, at: Path<'_>, findings: &mut Find
 }
 
 /// Findings about the compiled rules of a schema. Those at or above one of the `faults` are left for later.
-pub(super) fn validate(root: &Value, at: Path<'_>, faults: &[Cause], precedents: &Precedents, findings: &mut Findings) {
-    let mut checker = RuleChecker { findings, faults, precedents: Some(precedents), costs: Vec::new() };
+pub(super) fn validate(
+    root: &Value,
+    at: Path<'_>,
+    faults: &[Cause],
+    precedents: &Precedents,
+    findings: &mut Findings,
+) {
+    let mut checker =
+        RuleChecker { findings, faults, precedents: Some(precedents), costs: Vec::new() };
     checker.node(root, Surroundings::ROOT, at);
     let mut costs = checker.costs;
     let total = total(&costs);
     if total > SCHEMA_COST_MAX {
         costs.sort_by_key(|expression| std::cmp::Reverse(expression.cost));
-        for expression in costs.iter().take(BLAMED_MAX).filter(|expression| expression.cost >= SCHEMA_COST_MAX / 100) {
+        for expression in costs
+            .iter()
+            .take(BLAMED_MAX)
+            .filter(|expression| expression.cost >= SCHEMA_COST_MAX / 100)
+        {
             findings.forbidden(
                 Path::root(&expression.path),
                 "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema",
@@ -77,8 +105,12 @@ pub(super) fn validate(root: &Value, at: Path<'_>, faults: &[Cause], precedents:
 
 /// Adds the expressions of a stored schema to the precedents.
 pub(super) fn record(root: &Value, precedents: &mut Precedents) {
-    let mut checker =
-        RuleChecker { findings: &mut Findings::default(), faults: &[], precedents: None, costs: Vec::new() };
+    let mut checker = RuleChecker {
+        findings: &mut Findings::default(),
+        faults: &[],
+        precedents: None,
+        costs: Vec::new(),
+    };
     checker.node(root, Surroundings::ROOT, Path::root(""));
     precedents.is_over_budget |= total(&checker.costs) > SCHEMA_COST_MAX;
     for Expression { source, cost, .. } in checker.costs {
@@ -135,10 +167,13 @@ impl<'s> RuleChecker<'_, 's> {
     fn node(&mut self, schema: &'s Value, around: Surroundings<'_>, at: Path<'_>) {
         let size_max = match text(schema, "type") {
             "array" => schema["maxItems"].as_u64(),
-            "object" if schema.get("additionalProperties").is_some() => schema["maxProperties"].as_u64(),
+            "object" if schema.get("additionalProperties").is_some() => {
+                schema["maxProperties"].as_u64()
+            }
             _ => Some(1),
         };
-        let cardinality = around.cardinality.zip(size_max).map(|(outer, own)| outer.saturating_mul(own));
+        let cardinality =
+            around.cardinality.zip(size_max).map(|(outer, own)| outer.saturating_mul(own));
         let inside = Surroundings { is_root: false, cardinality, ..around };
         for (name, below) in entries(schema, "properties") {
             self.node(below, inside, at.field("properties").key(name));
@@ -147,7 +182,8 @@ impl<'s> RuleChecker<'_, 's> {
             self.node(below, inside, at.field("additionalProperties"));
         }
         if let Some(below) = schema.get("items") {
-            let uncorrelated = around.uncorrelated.or((schema["x-kubernetes-list-type"] != "map").then_some(at));
+            let uncorrelated =
+                around.uncorrelated.or((schema["x-kubernetes-list-type"] != "map").then_some(at));
             self.node(below, Surroundings { uncorrelated, ..inside }, at.field("items"));
         }
         if items(schema, RULES).is_empty() {
@@ -176,11 +212,17 @@ impl<'s> RuleChecker<'_, 's> {
         }
         let is_transition = program.is_some_and(|program| program.uses("oldSelf"));
         if let Some(list) = subject.around.uncorrelated.filter(|_| is_transition) {
-            let why = format!("oldSelf cannot be used on the uncorrelatable portion of the schema within {list}");
+            let why = format!(
+                "oldSelf cannot be used on the uncorrelatable portion of the schema within {list}"
+            );
             self.findings.invalid(at.field("rule"), &rule["rule"], &why);
         }
         if let Some(flag) = rule.get("optionalOldSelf").filter(|_| !is_transition) {
-            self.findings.invalid(at.field("optionalOldSelf"), flag, "may not be set if oldSelf is not used in rule");
+            self.findings.invalid(
+                at.field("optionalOldSelf"),
+                flag,
+                "may not be set if oldSelf is not used in rule",
+            );
         }
     }
 
@@ -189,22 +231,34 @@ impl<'s> RuleChecker<'_, 's> {
     }
 
     /// Compiles one field of a rule, and counts its cost.
-    fn expression(&mut self, rule: &'s Value, field: &str, subject: &Subject<'_>, at: Path<'_>) -> Option<Program> {
+    fn expression(
+        &mut self,
+        rule: &'s Value,
+        field: &str,
+        subject: &Subject<'_>,
+        at: Path<'_>,
+    ) -> Option<Program> {
         let (source, at, is_rule) = (text(rule, field), at.field(field), field == "rule");
         let compile = if is_rule { compile_rule } else { compile_message };
         let env = |ty: &Type| Env::of_rules(ty, is_true(rule, "optionalOldSelf"));
         let compiled = match subject.strict.as_ref().map(|ty| compile(&env(ty).strict(), source)) {
             Some(compiled) if compiled.is_ok() || !self.is_stored(source) => compiled,
             _ => compile(
-                &env(subject.lenient.get_or_init(|| Type::from_schema(subject.schema, subject.around.is_root))),
+                &env(subject
+                    .lenient
+                    .get_or_init(|| Type::from_schema(subject.schema, subject.around.is_root))),
                 source,
             ),
         };
         let program = compiled.map_err(|why| self.findings.invalid(at, rule, &why)).ok()?;
-        let cost = program.estimated_cost().saturating_mul(if is_rule { subject.values } else { 1 });
+        let cost =
+            program.estimated_cost().saturating_mul(if is_rule { subject.values } else { 1 });
         if !self.precedents.is_some_and(|precedents| precedents.excuses(source, cost)) {
             if cost > RULE_COST_MAX {
-                self.findings.forbidden(at, &over_budget(&format!("estimated {field} cost"), cost, RULE_COST_MAX));
+                self.findings.forbidden(
+                    at,
+                    &over_budget(&format!("estimated {field} cost"), cost, RULE_COST_MAX),
+                );
             }
             self.costs.push(Expression { source, path: at.to_string(), cost });
         }

@@ -21,12 +21,16 @@ pub(super) fn validate(version: &Value, at: Path<'_>, findings: &mut Findings) {
         let at = at.field("jsonPath");
         match field_path::resolve(path, &version["schema"]["openAPIV3Schema"]) {
             _ if path.is_empty() => findings.required(at, ""),
-            _ if path.contains('[') => findings.invalid(at, path, "is an invalid path: array notation is not allowed"),
+            _ if path.contains('[') => {
+                findings.invalid(at, path, "is an invalid path: array notation is not allowed")
+            }
             Err(why) => findings.invalid(at, path, &format!("is an invalid path: {why}")),
             Ok(_) if path.starts_with(".metadata.") => {
                 findings.invalid(at, path, "must not point to fields in metadata")
             }
-            Ok((_, schema)) if !matches!(text(schema, "type"), "string" | "boolean" | "integer") => {
+            Ok((_, schema))
+                if !matches!(text(schema, "type"), "string" | "boolean" | "integer") =>
+            {
                 let why = "must point to a field of type string, boolean or integer. Enum string fields and strings with formats are allowed.";
                 findings.invalid(at, path, why);
             }

@@ -37,15 +37,19 @@ pub(super) fn validate(root: &Value, at: Path<'_>, findings: &mut Findings) {
     resource(root, at, findings);
     let metadata = &root["properties"]["metadata"];
     let mut keywords = entries(&root["properties"], "metadata");
-    if keywords.any(|(keyword, _)| !matches!(keyword, "type" | "default" | "properties" | "example" | "externalDocs"))
-        || entries(metadata, "properties").any(|(name, _)| !matches!(name, "name" | "generateName"))
+    if keywords.any(|(keyword, _)| {
+        !matches!(keyword, "type" | "default" | "properties" | "example" | "externalDocs")
+    }) || entries(metadata, "properties")
+        .any(|(name, _)| !matches!(name, "name" | "generateName"))
     {
         let why = "must not specify anything other than name and generateName, but metadata is implicitly specified";
         findings.forbidden(at.field("properties").key("metadata"), why);
     }
     typed(root, "at the root", at, findings);
     // Kubernetes asks this of the root's junctors only, and published definitions rely on that.
-    walk::junctors(root, at, |junctor, junctor_at| declared(junctor, junctor_at, root, at, findings));
+    walk::junctors(root, at, |junctor, junctor_at| {
+        declared(junctor, junctor_at, root, at, findings)
+    });
 }
 
 /// The keyword must have this value, because another one is set.
@@ -60,7 +64,9 @@ pub(super) fn demand(
     match text(schema, keyword) {
         found if found == wanted => {}
         "" => findings.required(at.field(keyword), &format!("must be {wanted} if {because}")),
-        found => findings.invalid(at.field(keyword), found, &format!("must be {wanted} if {because}")),
+        found => {
+            findings.invalid(at.field(keyword), found, &format!("must be {wanted} if {because}"))
+        }
     }
 }
 
@@ -71,29 +77,45 @@ fn typed(schema: &Value, role: &str, at: Path<'_>, findings: &mut Findings) {
     }
     walk::parts(schema, at, |below, at| {
         let is_item = std::ptr::eq(below, &schema["items"]);
-        typed(below, if is_item { "for specified array items" } else { "for specified object fields" }, at, findings);
+        typed(
+            below,
+            if is_item { "for specified array items" } else { "for specified object fields" },
+            at,
+            findings,
+        );
     });
     junctors(schema, at, findings);
     if is_true(schema, EMBEDDED) {
         embedded(schema, at, findings);
-    } else if !has(schema, "type") && !is_true(schema, INT_OR_STRING) && !is_true(schema, PRESERVES) {
+    } else if !has(schema, "type") && !is_true(schema, INT_OR_STRING) && !is_true(schema, PRESERVES)
+    {
         findings.required(at.field("type"), &format!("must not be empty {role}"));
     }
-    for other in
-        [EMBEDDED, PRESERVES].into_iter().filter(|other| is_true(schema, INT_OR_STRING) && is_true(schema, other))
+    for other in [EMBEDDED, PRESERVES]
+        .into_iter()
+        .filter(|other| is_true(schema, INT_OR_STRING) && is_true(schema, other))
     {
-        findings.invalid(at.field(other), &schema[other], &format!("must be false if {INT_OR_STRING} is true"));
+        findings.invalid(
+            at.field(other),
+            &schema[other],
+            &format!("must be false if {INT_OR_STRING} is true"),
+        );
     }
 }
 
 fn embedded(schema: &Value, at: Path<'_>, findings: &mut Findings) {
     demand(schema, "type", "object", &format!("{EMBEDDED} is true"), at, findings);
     if has(schema, "additionalProperties") {
-        findings.forbidden(at.field("additionalProperties"), &format!("must not be used if {EMBEDDED} is set"));
+        findings.forbidden(
+            at.field("additionalProperties"),
+            &format!("must not be used if {EMBEDDED} is set"),
+        );
     }
     if count(schema, "properties") == 0 && !is_true(schema, PRESERVES) {
-        findings
-            .required(at.field("properties"), &format!("must not be empty if {EMBEDDED} is true without {PRESERVES}"));
+        findings.required(
+            at.field("properties"),
+            &format!("must not be empty if {EMBEDDED} is true without {PRESERVES}"),
+        );
     }
     resource(schema, at, findings);
 }
@@ -101,16 +123,25 @@ fn embedded(schema: &Value, at: Path<'_>, findings: &mut Findings) {
 /// The fields that every resource has keep their types.
 fn resource(schema: &Value, at: Path<'_>, findings: &mut Findings) {
     for (name, wanted) in [("apiVersion", "string"), ("kind", "string"), ("metadata", "object")] {
-        if let Some(found) = schema["properties"].get(name).map(|below| text(below, "type")).filter(|ty| *ty != wanted)
+        if let Some(found) = schema["properties"]
+            .get(name)
+            .map(|below| text(below, "type"))
+            .filter(|ty| *ty != wanted)
         {
-            findings.invalid(at.field("properties").key(name).field("type"), found, &format!("must be {wanted}"));
+            findings.invalid(
+                at.field("properties").key(name).field("type"),
+                found,
+                &format!("must be {wanted}"),
+            );
         }
     }
 }
 
 fn junctors(schema: &Value, at: Path<'_>, findings: &mut Findings) {
     // The one way to name types there: generators spell out int-or-string like this.
-    let spelled_out = schema.get("anyOf").filter(|found| **found == json!([{"type": "integer"}, {"type": "string"}]));
+    let spelled_out = schema
+        .get("anyOf")
+        .filter(|found| **found == json!([{"type": "integer"}, {"type": "string"}]));
     let exempt = spelled_out.and_then(Value::as_array);
     walk::junctors(schema, at, |junctor, at| {
         if !exempt.is_some_and(|exempt| exempt.iter().any(|known| std::ptr::eq(known, junctor))) {
@@ -120,22 +151,34 @@ fn junctors(schema: &Value, at: Path<'_>, findings: &mut Findings) {
 }
 
 fn only_validates(schema: &Value, at: Path<'_>, findings: &mut Findings) {
-    for (keyword, absent) in NOT_IN_JUNCTORS.into_iter().filter(|(keyword, _)| has(schema, keyword)) {
+    for (keyword, absent) in NOT_IN_JUNCTORS.into_iter().filter(|(keyword, _)| has(schema, keyword))
+    {
         findings.forbidden(at.field(keyword), &format!("must be {absent} to be structural"));
     }
     if has(&schema["properties"], "metadata") {
-        findings.forbidden(at.field("properties").key("metadata"), "must not be specified in a nested context");
+        findings.forbidden(
+            at.field("properties").key("metadata"),
+            "must not be specified in a nested context",
+        );
     }
     walk::parts(schema, at, |below, at| only_validates(below, at, findings));
     junctors(schema, at, findings);
 }
 
 /// What a junctor speaks of is declared outside of it.
-fn declared(junctor: &Value, junctor_at: Path<'_>, schema: &Value, at: Path<'_>, findings: &mut Findings) {
+fn declared(
+    junctor: &Value,
+    junctor_at: Path<'_>,
+    schema: &Value,
+    at: Path<'_>,
+    findings: &mut Findings,
+) {
     if schema.is_null() {
         return findings.required(at, &format!("because it is defined in {junctor_at}"));
     }
-    walk::junctors(junctor, junctor_at, |inner, inner_at| declared(inner, inner_at, schema, at, findings));
+    walk::junctors(junctor, junctor_at, |inner, inner_at| {
+        declared(inner, inner_at, schema, at, findings)
+    });
     if let Some(items) = junctor.get("items") {
         declared(items, junctor_at.field("items"), &schema["items"], at.field("items"), findings);
     }

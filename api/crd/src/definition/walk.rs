@@ -4,23 +4,37 @@ use api_json::Value;
 use api_kinds::path::{Path, entries, items};
 
 /// Visits the schemas of a value's parts: fields, map entries and items.
-pub(super) fn parts<'s>(schema: &'s Value, at: Path<'_>, mut visit: impl FnMut(&'s Value, Path<'_>)) {
+pub(super) fn parts<'s>(
+    schema: &'s Value,
+    at: Path<'_>,
+    mut visit: impl FnMut(&'s Value, Path<'_>),
+) {
     for (name, below) in entries(schema, "properties") {
         visit(below, at.field("properties").key(name));
     }
-    for keyword in ["additionalProperties", "items"].into_iter().filter(|keyword| schema[*keyword].is_object()) {
+    for keyword in
+        ["additionalProperties", "items"].into_iter().filter(|keyword| schema[*keyword].is_object())
+    {
         visit(&schema[keyword], at.field(keyword));
     }
 }
 
 /// Visits parts and junctors.
-pub(super) fn below<'s>(schema: &'s Value, at: Path<'_>, mut visit: impl FnMut(&'s Value, Path<'_>)) {
+pub(super) fn below<'s>(
+    schema: &'s Value,
+    at: Path<'_>,
+    mut visit: impl FnMut(&'s Value, Path<'_>),
+) {
     parts(schema, at, &mut visit);
     junctors(schema, at, visit);
 }
 
 /// Visits the further schemas of the same value.
-pub(super) fn junctors<'s>(schema: &'s Value, at: Path<'_>, mut visit: impl FnMut(&'s Value, Path<'_>)) {
+pub(super) fn junctors<'s>(
+    schema: &'s Value,
+    at: Path<'_>,
+    mut visit: impl FnMut(&'s Value, Path<'_>),
+) {
     for keyword in ["allOf", "anyOf", "oneOf"] {
         for (index, below) in items(schema, keyword).iter().enumerate() {
             visit(below, at.field(keyword).index(index));

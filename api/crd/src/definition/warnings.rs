@@ -33,7 +33,8 @@ fn collect(schema: &Value, warnings: &mut BTreeSet<String>) {
         ("" | "string", format) if formats::named(format).is_some() => {}
         (_, format) => drop(warnings.insert(format!("unrecognized format {}", quoted(format)))),
     }
-    if let ("set", ty @ ("object" | "array")) = (text(schema, "x-kubernetes-list-type"), text(&schema["items"], "type"))
+    if let ("set", ty @ ("object" | "array")) =
+        (text(schema, "x-kubernetes-list-type"), text(&schema["items"], "type"))
     {
         let what = "is not supported by server-side apply or CEL validation rules";
         warnings.insert(format!("x-kubernetes-list-type: set for items of type \"{ty}\" {what}"));

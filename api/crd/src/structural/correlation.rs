@@ -8,7 +8,9 @@ use api_schema::definitions::ListKind;
 /// What tells an item from the others: its keys in a `map`, else the item itself. Equal ones are written alike.
 pub(super) fn identity(list: &ListKind, item: &Value) -> String {
     let mut identity = match list {
-        ListKind::Map(keys) => keys.iter().filter_map(|key| Some((&**key, item.get(&**key)?.clone()))).collect(),
+        ListKind::Map(keys) => {
+            keys.iter().filter_map(|key| Some((&**key, item.get(&**key)?.clone()))).collect()
+        }
         _ => item.clone(),
     };
     sort_fields(&mut identity);
@@ -35,5 +37,7 @@ pub(super) fn pairs<'v>(
     let old = old.and_then(Value::as_array).filter(|_| matches!(list, ListKind::Map(_)));
     let old: Option<BTreeMap<String, &Value>> =
         old.map(|old| old.iter().map(|item| (identity(list, item), item)).collect());
-    new.iter().map(move |item| (item, old.as_ref().and_then(|old| old.get(&identity(list, item)).copied())))
+    new.iter().map(move |item| {
+        (item, old.as_ref().and_then(|old| old.get(&identity(list, item)).copied()))
+    })
 }

@@ -32,7 +32,9 @@ impl Defaulter {
         }
         match (value, &node.items) {
             (Value::Object(fields), _) => {
-                for (name, below) in node.properties.iter().filter(|(_, below)| below.default.is_some()) {
+                for (name, below) in
+                    node.properties.iter().filter(|(_, below)| below.default.is_some())
+                {
                     if !fields.contains_key(name)
                         && let Some(default) = self.default_of(below, name)
                     {
@@ -45,7 +47,9 @@ impl Defaulter {
                     }
                 }
             }
-            (Value::Array(items), Some(below)) => items.iter_mut().for_each(|item| self.value(below, item)),
+            (Value::Array(items), Some(below)) => {
+                items.iter_mut().for_each(|item| self.value(below, item))
+            }
             _ => {}
         }
     }

@@ -8,15 +8,20 @@ use api_kinds::{Causes, Kind, Reason, meta, names};
 use super::place::Place;
 
 /// What all kinds demand of metadata.
-static ANY_KIND: Kind =
-    Kind { name_rule: names::path_segment, custom: Some(CustomNames { list_kind: "", selectable: &[] }), ..Kind::BASE };
+static ANY_KIND: Kind = Kind {
+    name_rule: names::path_segment,
+    custom: Some(CustomNames { list_kind: "", selectable: &[] }),
+    ..Kind::BASE
+};
 
 pub(super) fn validate(resource: &Value, at: Place<'_>, causes: &mut Causes) {
     for field in ["apiVersion", "kind"] {
         let at = Place::Field(&at, field);
         match resource.get(field) {
             None => causes.push(at.cause(Reason::Required, "Required value".to_owned())),
-            Some(value) => causes.extend(type_fault(field, value).map(|why| at.invalid(value, why))),
+            Some(value) => {
+                causes.extend(type_fault(field, value).map(|why| at.invalid(value, why)))
+            }
         }
     }
     if has(resource, "metadata") {
@@ -25,8 +30,11 @@ pub(super) fn validate(resource: &Value, at: Place<'_>, causes: &mut Causes) {
         default_text(&mut metadata, "name", "any");
         default_text(&mut metadata, "namespace", "any");
         let found = meta::validate(&ANY_KIND, &json!({"metadata": metadata}));
-        causes
-            .extend(found.into_iter().map(|cause| Place::Field(&at, &cause.field).cause(cause.reason, cause.message)));
+        causes.extend(
+            found
+                .into_iter()
+                .map(|cause| Place::Field(&at, &cause.field).cause(cause.reason, cause.message)),
+        );
     }
 }
 
@@ -36,10 +44,10 @@ fn type_fault(field: &str, value: &Value) -> Option<String> {
         Some("") => Some("must not be empty".to_owned()),
         Some(kind) if field == "kind" => {
             let faults = names::dns1035_label(&kind.to_ascii_lowercase()).join(",");
-            (!faults.is_empty()).then(|| format!("may have mixed case, but should otherwise match: {faults}"))
+            (!faults.is_empty())
+                .then(|| format!("may have mixed case, but should otherwise match: {faults}"))
         }
-        Some(version) => {
-            (version.matches('/').count() > 1).then(|| format!("unexpected GroupVersion string: {version}"))
-        }
+        Some(version) => (version.matches('/').count() > 1)
+            .then(|| format!("unexpected GroupVersion string: {version}")),
     }
 }

@@ -5,7 +5,10 @@ use api_json::Value;
 const NO_FIELD: &str = "does not refer to a valid field";
 
 /// Follows a path through a schema. Returns it as findings spell it (`.spec.labels[a.b]`), and the schema at its end.
-pub(crate) fn resolve<'s>(mut path: &str, mut schema: &'s Value) -> Result<(String, &'s Value), String> {
+pub(crate) fn resolve<'s>(
+    mut path: &str,
+    mut schema: &'s Value,
+) -> Result<(String, &'s Value), String> {
     let mut spelled = String::new();
     while !path.is_empty() {
         let (name, rest) = first_name(path)?;
@@ -28,6 +31,7 @@ fn first_name(path: &str) -> Result<(String, &str), String> {
         return Ok((name.to_owned(), rest));
     }
     let quoted = path.strip_prefix("['").and_then(|rest| rest.split_once("']"));
-    let (name, rest) = quoted.ok_or_else(|| format!("expected [ or . but got: {}", &path[..word(path)]))?;
+    let (name, rest) =
+        quoted.ok_or_else(|| format!("expected [ or . but got: {}", &path[..word(path)]))?;
     Ok((name.replace("\\'", "'").replace("\\\\", "\\"), rest))
 }

@@ -15,7 +15,9 @@ pub(crate) fn named(format: &str) -> Option<fn(&str) -> bool> {
         "datetime" => date_time,
         "duration" => duration,
         "email" => email,
-        "hexcolor" => |text| [3, 6].into_iter().any(|length| is_hex(text.strip_prefix('#').unwrap_or(text), length)),
+        "hexcolor" => |text| {
+            [3, 6].into_iter().any(|length| is_hex(text.strip_prefix('#').unwrap_or(text), length))
+        },
         "hostname" => hostname,
         "ipv4" => |text| ipv4(text) || (text.contains('.') && text.parse::<IpAddr>().is_ok()),
         "ipv6" => |text| text.parse::<Ipv6Addr>().is_ok(),
@@ -56,7 +58,9 @@ fn ipv4(text: &str) -> bool {
 }
 
 fn cidr(text: &str) -> bool {
-    let Some((address, Ok(bits))) = text.split_once('/').map(|(address, bits)| (address, bits.parse::<u8>())) else {
+    let Some((address, Ok(bits))) =
+        text.split_once('/').map(|(address, bits)| (address, bits.parse::<u8>()))
+    else {
         return false;
     };
     (ipv4(address) && bits <= 32) || (address.parse::<Ipv6Addr>().is_ok() && bits <= 128)
@@ -75,8 +79,11 @@ fn hostname(text: &str) -> bool {
             && label.trim_matches('-') == label
             && label.chars().all(|c| c.is_alphanumeric() || c == '-')
     };
-    let is_top_level = |(_, last): (&str, &str)| last.len() > 1 && last.chars().all(char::is_alphabetic);
-    text.len() <= 255 && text.split('.').all(is_label) && text.rsplit_once('.').is_none_or(is_top_level)
+    let is_top_level =
+        |(_, last): (&str, &str)| last.len() > 1 && last.chars().all(char::is_alphabetic);
+    text.len() <= 255
+        && text.split('.').all(is_label)
+        && text.rsplit_once('.').is_none_or(is_top_level)
 }
 
 /// An absolute URI or an absolute path.
@@ -90,30 +97,41 @@ fn uri(text: &str) -> bool {
 
 /// `a@example.com` or `A <a@example.com>`
 fn email(text: &str) -> bool {
-    let address = text.strip_suffix('>').and_then(|text| text.rsplit_once('<')).map_or(text, |(_, address)| address);
-    let is_atom =
-        |atom: &str| !atom.is_empty() && !atom.contains(|c: char| c.is_control() || " ()<>[]:;@\\,\"".contains(c));
-    address.split_once('@').is_some_and(|(local, domain)| local.split('.').chain(domain.split('.')).all(is_atom))
+    let address = text
+        .strip_suffix('>')
+        .and_then(|text| text.rsplit_once('<'))
+        .map_or(text, |(_, address)| address);
+    let is_atom = |atom: &str| {
+        !atom.is_empty()
+            && !atom.contains(|c: char| c.is_control() || " ()<>[]:;@\\,\"".contains(c))
+    };
+    address
+        .split_once('@')
+        .is_some_and(|(local, domain)| local.split('.').chain(domain.split('.')).all(is_atom))
 }
 
 fn uuid(text: &str, version: Option<u8>) -> bool {
     let digits = text.replace('-', "");
-    let has_version =
-        |version| digits.as_bytes()[12] == version && (version == b'3' || b"89abAB".contains(&digits.as_bytes()[16]));
+    let has_version = |version| {
+        digits.as_bytes()[12] == version
+            && (version == b'3' || b"89abAB".contains(&digits.as_bytes()[16]))
+    };
     text.len() <= 36 && is_hex(&digits, 32) && version.is_none_or(has_version)
 }
 
 fn date(text: &str) -> bool {
     // Leap years repeat after 400 years, and the calendar of the library ends before 9999-12-31.
     let in_range = |year: u32| format!("{}{}T00:00:00Z", 2000 + year % 400, &text[4..]);
-    fits(text, "0000-00-00") && text[..4].parse().is_ok_and(|year| time::parse(&in_range(year)).is_some())
+    fits(text, "0000-00-00")
+        && text[..4].parse().is_ok_and(|year| time::parse(&in_range(year)).is_some())
 }
 
 fn date_time(text: &str) -> bool {
     let Some((day, rest)) = text.split_once(['T', 't']) else { return false };
     let Some((clock, rest)) = rest.split_at_checked(8) else { return false };
-    let zone =
-        rest.strip_prefix('.').map_or(rest, |fraction| fraction.trim_start_matches(|c: char| c.is_ascii_digit()));
+    let zone = rest
+        .strip_prefix('.')
+        .map_or(rest, |fraction| fraction.trim_start_matches(|c: char| c.is_ascii_digit()));
     date(day)
         && fits(clock, "00:00:00")
         && clock.split(':').zip(["23", "59", "59"]).all(|(part, max)| part <= max)
@@ -125,8 +143,12 @@ fn duration(text: &str) -> bool {
     const UNITS: [&str; 11] = ["ns", "us", "µs", "ms", "s", "m", "h", "hr", "d", "w", "wk"];
     const WORDS: [&str; 8] = ["nano", "micro", "milli", "sec", "min", "hour", "day", "week"];
     let is_unit = |after_number: &str| {
-        let unit =
-            after_number.trim_start().split(|c: char| !c.is_alphabetic()).next().unwrap_or_default().to_lowercase();
+        let unit = after_number
+            .trim_start()
+            .split(|c: char| !c.is_alphabetic())
+            .next()
+            .unwrap_or_default()
+            .to_lowercase();
         UNITS.contains(&&*unit) || WORDS.iter().any(|word| unit.starts_with(word))
     };
     text == "0" || text.split(|c: char| c.is_ascii_digit()).skip(1).any(is_unit)
@@ -134,30 +156,47 @@ fn duration(text: &str) -> bool {
 
 fn rgb_color(text: &str) -> bool {
     let parts = text.strip_prefix("rgb(").and_then(|text| text.strip_suffix(')'));
-    parts.is_some_and(|parts| parts.split(',').count() == 3 && parts.split(',').map(str::trim).all(is_octet))
+    parts.is_some_and(|parts| {
+        parts.split(',').count() == 3 && parts.split(',').map(str::trim).all(is_octet)
+    })
 }
 
 /// The digits of a number that is written in groups; none when it has other characters.
 fn digits(text: &str) -> Vec<u32> {
-    text.chars().filter(|c| !" -".contains(*c)).map(|c| c.to_digit(10)).collect::<Option<_>>().unwrap_or_default()
+    text.chars()
+        .filter(|c| !" -".contains(*c))
+        .map(|c| c.to_digit(10))
+        .collect::<Option<_>>()
+        .unwrap_or_default()
 }
 
 fn isbn10(text: &str) -> bool {
-    let digits = text.strip_suffix('X').map_or_else(|| digits(text), |rest| [digits(rest), vec![10]].concat());
-    digits.len() == 10 && digits.iter().zip(1..).map(|(digit, weight)| digit * weight).sum::<u32>() % 11 == 0
+    let digits = text
+        .strip_suffix('X')
+        .map_or_else(|| digits(text), |rest| [digits(rest), vec![10]].concat());
+    digits.len() == 10
+        && digits.iter().zip(1..).map(|(digit, weight)| digit * weight).sum::<u32>() % 11 == 0
 }
 
 fn isbn13(text: &str) -> bool {
     let digits = digits(text);
     digits.len() == 13
-        && digits.iter().zip([1, 3].iter().cycle()).map(|(digit, weight)| digit * weight).sum::<u32>() % 10 == 0
+        && digits
+            .iter()
+            .zip([1, 3].iter().cycle())
+            .map(|(digit, weight)| digit * weight)
+            .sum::<u32>()
+            % 10
+            == 0
 }
 
 /// By Luhn's checksum.
 fn credit_card(text: &str) -> bool {
     let digits = digits(text);
-    let products = digits.iter().rev().zip([1, 2].iter().cycle()).map(|(digit, weight)| digit * weight);
-    (13..=16).contains(&digits.len()) && products.map(|product| product / 10 + product % 10).sum::<u32>() % 10 == 0
+    let products =
+        digits.iter().rev().zip([1, 2].iter().cycle()).map(|(digit, weight)| digit * weight);
+    (13..=16).contains(&digits.len())
+        && products.map(|product| product / 10 + product % 10).sum::<u32>() % 10 == 0
 }
 
 #[cfg(test)]
@@ -184,10 +223,18 @@ mod tests {
             ("rgbcolor", "rgb(0, 1, 255)", "rgb(0, 1, 256)"),
             ("ssn", "111-22-3333", "111-22-333"),
             ("uri", "https://example.com/a", "example.com"),
-            ("uuid4", "9b2f3c1e-0d4a-4c7b-8e5f-1a2b3c4d5e6f", "9b2f3c1e-0d4a-1c7b-8e5f-1a2b3c4d5e6f"),
+            (
+                "uuid4",
+                "9b2f3c1e-0d4a-4c7b-8e5f-1a2b3c4d5e6f",
+                "9b2f3c1e-0d4a-1c7b-8e5f-1a2b3c4d5e6f",
+            ),
         ] {
             let has_format = super::named(format).unwrap();
-            assert_eq!([good, bad, "é"].map(has_format), [true, false, format == "hostname"], "{format}");
+            assert_eq!(
+                [good, bad, "é"].map(has_format),
+                [true, false, format == "hostname"],
+                "{format}"
+            );
         }
     }
 }

@@ -73,7 +73,8 @@ pub(crate) struct Junctors {
 }
 
 impl JsonType {
-    const NAMED: [Self; 6] = [Self::Object, Self::Array, Self::String, Self::Integer, Self::Number, Self::Boolean];
+    const NAMED: [Self; 6] =
+        [Self::Object, Self::Array, Self::String, Self::Integer, Self::Number, Self::Boolean];
 
     fn of_schema(schema: &Value) -> Self {
         if is_true(schema, "x-kubernetes-int-or-string") {
@@ -122,13 +123,16 @@ impl Node {
 
     fn compile(schema: &Value, is_root: bool, patterns: &mut Patterns) -> Self {
         let mut below = |schema: &Value| Self::compile(schema, false, patterns);
-        let mut properties: Vec<(Text, Self)> =
-            entries(schema, "properties").map(|(name, schema)| (name.into(), below(schema))).collect();
+        let mut properties: Vec<(Text, Self)> = entries(schema, "properties")
+            .map(|(name, schema)| (name.into(), below(schema)))
+            .collect();
         properties.sort_by(|(a, _), (b, _)| a.cmp(b));
         let ty = JsonType::of_schema(schema);
         let size = |of_list: &str, of_map: &str| {
             let (of_list, of_map) = (schema[of_list].as_u64(), schema[of_map].as_u64());
-            let size = of_list.filter(|_| ty != JsonType::Object).or(of_map.filter(|_| ty != JsonType::Array));
+            let size = of_list
+                .filter(|_| ty != JsonType::Object)
+                .or(of_map.filter(|_| ty != JsonType::Array));
             size.map(|size| u32::try_from(size).unwrap_or(u32::MAX))
         };
         let is_resource = is_root || is_true(schema, "x-kubernetes-embedded-resource");
@@ -153,21 +157,27 @@ impl Node {
             },
             size_min: size("minItems", "minProperties").unwrap_or(0),
             size_max: size("maxItems", "maxProperties"),
-            default: default
-                .map(|value| Box::new(DefaultValue { value: value.clone(), bytes: value.to_string().len() })),
+            default: default.map(|value| {
+                Box::new(DefaultValue { value: value.clone(), bytes: value.to_string().len() })
+            }),
             allowed: items(schema, "enum").into(),
             junctors: Junctors::compile(schema, below),
             scalar: ScalarKeywords::compile(schema, patterns),
             rules: Rules::compile(schema, is_resource),
         };
-        let has_defaults = node.children().any(|child| child.has_defaults || child.default.is_some());
+        let has_defaults =
+            node.children().any(|child| child.has_defaults || child.default.is_some());
         let has_rules = node.rules.is_some() || node.children().any(|child| child.has_rules);
         (node.has_defaults, node.has_rules) = (has_defaults, has_rules);
         node
     }
 
     fn children(&self) -> impl Iterator<Item = &Self> {
-        self.properties.iter().map(|(_, node)| node).chain(self.additional.as_deref()).chain(self.items.as_deref())
+        self.properties
+            .iter()
+            .map(|(_, node)| node)
+            .chain(self.additional.as_deref())
+            .chain(self.items.as_deref())
     }
 
     /// The schema of a declared field.
@@ -184,8 +194,8 @@ impl Node {
 
 impl Junctors {
     fn compile(schema: &Value, mut below: impl FnMut(&Value) -> Node) -> Option<Box<Self>> {
-        let [all_of, any_of, one_of]: [Vec<Node>; 3] =
-            ["allOf", "anyOf", "oneOf"].map(|name| items(schema, name).iter().map(&mut below).collect());
+        let [all_of, any_of, one_of]: [Vec<Node>; 3] = ["allOf", "anyOf", "oneOf"]
+            .map(|name| items(schema, name).iter().map(&mut below).collect());
         let not = schema.get("not").map(below);
         let is_empty = all_of.is_empty() && any_of.is_empty() && one_of.is_empty() && not.is_none();
         (!is_empty).then(|| Box::new(Self { all_of, any_of, one_of, not }))

@@ -35,7 +35,10 @@ impl Place<'_> {
 
     /// A value of another type or format.
     pub(crate) fn mistyped(&self, found: &str, wanted: &str) -> Cause {
-        let cause = self.breaks(&found.into(), format_args!("must be of type {wanted}: {}", Shown::from(found)));
+        let cause = self.breaks(
+            &found.into(),
+            format_args!("must be of type {wanted}: {}", Shown::from(found)),
+        );
         Cause { reason: Reason::TypeInvalid, ..cause }
     }
 }

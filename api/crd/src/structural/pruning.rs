@@ -35,12 +35,19 @@ impl Pruner {
             Value::Array(items) if node.items.is_some() || !preserves => {
                 let nothing = Node::default();
                 for (index, item) in items.iter_mut().enumerate() {
-                    self.value(node.items.as_deref().unwrap_or(&nothing), item, preserves, Place::Index(&at, index));
+                    self.value(
+                        node.items.as_deref().unwrap_or(&nothing),
+                        item,
+                        preserves,
+                        Place::Index(&at, index),
+                    );
                 }
             }
             // Go writes 3.0 as 3, and its clients cannot read the former into an integer.
             Value::Number(number) if number.is_f64() => {
-                if let Some(whole) = number.as_f64().filter(|number| number.fract() == 0.0 && number.abs() < EXACT_MAX)
+                if let Some(whole) = number
+                    .as_f64()
+                    .filter(|number| number.fract() == 0.0 && number.abs() < EXACT_MAX)
                 {
                     *value = (whole as i64).into();
                 }
@@ -56,7 +63,9 @@ impl Pruner {
                 ("apiVersion" | "kind", _) if node.is_resource => {}
                 ("metadata", _) if node.is_resource && value.is_null() => return false,
                 ("metadata", _) if node.is_resource => self.metadata(value, at),
-                (_, Some(below)) if value.is_null() => return below.nullable || below.default.is_some(),
+                (_, Some(below)) if value.is_null() => {
+                    return below.nullable || below.default.is_some();
+                }
                 (_, Some(below)) => self.value(below, value, false, at),
                 (_, None) if preserves => {}
                 (_, None) => {
@@ -70,7 +79,9 @@ impl Pruner {
 
     fn metadata(&mut self, metadata: &mut Value, at: Place<'_>) {
         match (check_metadata(metadata), at) {
-            (Ok(unknown), _) => unknown.iter().for_each(|path| self.report(Place::Field(&at, path))),
+            (Ok(unknown), _) => {
+                unknown.iter().for_each(|path| self.report(Place::Field(&at, path)))
+            }
             (Err(why), Place::Field(Place::Root, _)) => self.failure = Some(why),
             (Err(why), _) => self.failure = Some(at.invalid(metadata, why).to_string()),
         }

@@ -10,7 +10,8 @@ use api_kinds::path::{is_true, items, text};
 use super::field_path;
 
 /// The reasons that a rule may give, sorted by name.
-pub(crate) const REASONS: [Reason; 4] = [Reason::Duplicate, Reason::Forbidden, Reason::Invalid, Reason::Required];
+pub(crate) const REASONS: [Reason; 4] =
+    [Reason::Duplicate, Reason::Forbidden, Reason::Invalid, Reason::Required];
 
 /// The rules of one node.
 pub(crate) struct Rules {
@@ -53,7 +54,10 @@ impl Rule {
             program: OnceLock::new(),
             message_program: OnceLock::new(),
             is_old_optional: is_true(source, "optionalOldSelf"),
-            reason: REASONS.into_iter().find(|reason| source["reason"] == reason.as_str()).unwrap_or(Reason::Invalid),
+            reason: REASONS
+                .into_iter()
+                .find(|reason| source["reason"] == reason.as_str())
+                .unwrap_or(Reason::Invalid),
             field_path: field_path::resolve(text(source, "fieldPath"), schema)
                 .map(|(path, _)| path)
                 .unwrap_or_default(),
@@ -62,7 +66,8 @@ impl Rule {
 
     /// Its program for a `self` of this type.
     pub(super) fn program(&self, ty: &Type) -> Result<&Program, &str> {
-        let compile = || compile_rule(&Env::of_rules(ty, self.is_old_optional), text(&self.source, "rule"));
+        let compile =
+            || compile_rule(&Env::of_rules(ty, self.is_old_optional), text(&self.source, "rule"));
         self.program.get_or_init(compile).as_ref().map_err(String::as_str)
     }
 

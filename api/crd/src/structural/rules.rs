@@ -30,11 +30,14 @@ pub(crate) fn validate(
     if !node.has_rules {
         return;
     }
-    if causes.iter().any(|cause| matches!(cause.reason, NotSupported | Required | TooLong | TooMany | TypeInvalid)) {
+    if causes.iter().any(|cause| {
+        matches!(cause.reason, NotSupported | Required | TooLong | TooMany | TypeInvalid)
+    }) {
         let why = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation";
         return causes.push(Place::Root.invalid(&Value::Null, why));
     }
-    let mut evaluator = Evaluator { budget: Budget::new(BUDGET), is_stopped: false, causes, warnings };
+    let mut evaluator =
+        Evaluator { budget: Budget::new(BUDGET), is_stopped: false, causes, warnings };
     evaluator.value(node, Update { new, old, is_unchanged: old == Some(new) }, at);
 }
 
@@ -49,7 +52,11 @@ struct Update<'v> {
 
 impl<'v> Update<'v> {
     fn below(self, new: &'v Value, old: Option<&'v Value>) -> Self {
-        Self { new, old: old.filter(|old| !old.is_null()), is_unchanged: self.is_unchanged || old == Some(new) }
+        Self {
+            new,
+            old: old.filter(|old| !old.is_null()),
+            is_unchanged: self.is_unchanged || old == Some(new),
+        }
     }
 }
 
@@ -76,13 +83,25 @@ impl Evaluator<'_> {
         match (update.new, &node.items) {
             (Value::Object(fields), _) => {
                 for (name, new) in fields {
-                    let Some(below) = node.member(name).filter(|below| below.has_rules) else { continue };
-                    let at = if node.properties.is_empty() { Place::Key(&at, name) } else { Place::Field(&at, name) };
-                    self.value(below, update.below(new, update.old.and_then(|old| old.get(name.as_str()))), at);
+                    let Some(below) = node.member(name).filter(|below| below.has_rules) else {
+                        continue;
+                    };
+                    let at = if node.properties.is_empty() {
+                        Place::Key(&at, name)
+                    } else {
+                        Place::Field(&at, name)
+                    };
+                    self.value(
+                        below,
+                        update.below(new, update.old.and_then(|old| old.get(name.as_str()))),
+                        at,
+                    );
                 }
             }
             (Value::Array(items), Some(below)) if below.has_rules => {
-                for (index, (new, old)) in correlation::pairs(&node.list, items, update.old).enumerate() {
+                for (index, (new, old)) in
+                    correlation::pairs(&node.list, items, update.old).enumerate()
+                {
                     self.value(below, update.below(new, old), Place::Index(&at, index));
                 }
             }
@@ -91,7 +110,13 @@ impl Evaluator<'_> {
     }
 
     /// Runs one rule. An error says why it has no result.
-    fn rule(&mut self, rule: &Rule, ty: &Type, update: Update<'_>, at: Place<'_>) -> Result<(), String> {
+    fn rule(
+        &mut self,
+        rule: &Rule,
+        ty: &Type,
+        update: Update<'_>,
+        at: Place<'_>,
+    ) -> Result<(), String> {
         let program = rule.program(ty).map_err(|why| format!("rule compile error: {why}"))?;
         let is_transition = program.uses("oldSelf");
         let old = match update.old.map(|old| Val::typed(old, ty)) {
@@ -106,11 +131,15 @@ impl Evaluator<'_> {
             Ok(_) => {}
             Err(error) => return Err(self.failure(rule, &error)),
         }
-        let computed = rule.message_program(ty).and_then(|program| program.eval(&variables, &mut self.budget).ok());
+        let computed = rule
+            .message_program(ty)
+            .and_then(|program| program.eval(&variables, &mut self.budget).ok());
         let computed = computed.as_ref().and_then(Val::as_str).map(str::trim);
-        let usable =
-            computed.filter(|text| (1..=MESSAGE_BYTES_MAX).contains(&text.len()) && !text.contains(['\n', '\r']));
-        let cause = violation(rule, update.new, &usable.map_or_else(|| rule.message(), str::to_owned), at);
+        let usable = computed.filter(|text| {
+            (1..=MESSAGE_BYTES_MAX).contains(&text.len()) && !text.contains(['\n', '\r'])
+        });
+        let cause =
+            violation(rule, update.new, &usable.map_or_else(|| rule.message(), str::to_owned), at);
         if is_transition || !update.is_unchanged {
             self.causes.push(cause);
         } else if self.warnings.len() < CAUSES_MAX {
@@ -122,9 +151,14 @@ impl Evaluator<'_> {
     fn failure(&mut self, rule: &Rule, error: &EvalError) -> String {
         self.is_stopped = matches!(error, EvalError::BudgetExhausted | EvalError::CostLimit);
         match error {
-            EvalError::BudgetExhausted => format!("validation failed due to running out of cost budget, {NO_FURTHER}"),
+            EvalError::BudgetExhausted => {
+                format!("validation failed due to running out of cost budget, {NO_FURTHER}")
+            }
             EvalError::CostLimit => {
-                format!("'{error}': {NO_FURTHER} due to call cost exceeds limit for rule: {}", rule.name())
+                format!(
+                    "'{error}': {NO_FURTHER} due to call cost exceeds limit for rule: {}",
+                    rule.name()
+                )
             }
             EvalError::Failed(why) if why.starts_with("no such overload") => {
                 let what = "call arguments did not match a supported operator, function or macro signature";
@@ -136,7 +170,11 @@ impl Evaluator<'_> {
 }
 
 fn violation(rule: &Rule, value: &Value, message: &str, at: Place<'_>) -> Cause {
-    let shown = if value.is_object() || value.is_array() { String::new() } else { format!(": {}", Shown::from(value)) };
+    let shown = if value.is_object() || value.is_array() {
+        String::new()
+    } else {
+        format!(": {}", Shown::from(value))
+    };
     let message = match rule.reason {
         Reason::Forbidden => format!("Forbidden: {message}"),
         Reason::Required => format!("Required value: {message}"),

@@ -12,7 +12,8 @@ use api_kinds::{Cause, Reason};
 use super::formats;
 use super::place::Place;
 
-const KEYWORDS: [&str; 7] = ["format", "pattern", "minLength", "maxLength", "minimum", "maximum", "multipleOf"];
+const KEYWORDS: [&str; 7] =
+    ["format", "pattern", "minLength", "maxLength", "minimum", "maximum", "multipleOf"];
 
 /// The patterns of a schema by their text: generated schemas have the same few in hundreds of places.
 pub(super) type Patterns = BTreeMap<Text, Arc<Pattern>>;
@@ -51,8 +52,9 @@ impl Pattern {
 impl Bound {
     /// The demand that a number breaks which is not on `side` of the limit.
     fn broken_by(self, number: f64, side: Ordering) -> Option<String> {
-        let holds =
-            number.partial_cmp(&self.limit).is_some_and(|found| found == side || (found.is_eq() && !self.is_exclusive));
+        let holds = number
+            .partial_cmp(&self.limit)
+            .is_some_and(|found| found == side || (found.is_eq() && !self.is_exclusive));
         let relation = if side.is_lt() { "less" } else { "greater" };
         let or_equal = if self.is_exclusive { "" } else { " or equal to" };
         (!holds).then(|| format!("should be {relation} than{or_equal} {}", self.limit))
@@ -87,7 +89,11 @@ impl ScalarKeywords {
 
     /// How many checks kube-openapi counts for the format: two for the type, and one for a string of a known format.
     pub(super) fn format_checks(&self, value: &Value) -> usize {
-        if self.format.is_empty() { 0 } else { 2 + usize::from(value.is_string() && self.has_format.is_some()) }
+        if self.format.is_empty() {
+            0
+        } else {
+            2 + usize::from(value.is_string() && self.has_format.is_some())
+        }
     }
 
     /// Adds findings about a value; lists and objects have none.
@@ -98,8 +104,11 @@ impl ScalarKeywords {
                 causes.push(at.mistyped(text, &self.format));
             }
         } else if let Some(number) = value.as_f64() {
-            if self.format == "int32" && value.as_i64().is_some_and(|number| i32::try_from(number).is_err()) {
-                let why = format!("Checked value must be of type integer with format int32 in {at}");
+            if self.format == "int32"
+                && value.as_i64().is_some_and(|number| i32::try_from(number).is_err())
+            {
+                let why =
+                    format!("Checked value must be of type integer with format int32 in {at}");
                 causes.push(Place::Root.invalid(&"".into(), why));
             }
             let factor = self.multiple_of.filter(|factor| !is_multiple(number, *factor));
@@ -117,7 +126,9 @@ impl ScalarKeywords {
         let length = || text.chars().count() as u64;
         if let Some(max) = self.length_max.filter(|max| length() > *max) {
             let unit = if max == 1 { "byte" } else { "bytes" };
-            return Some(at.cause(Reason::TooLong, format!("Too long: may not be more than {max} {unit}")));
+            return Some(
+                at.cause(Reason::TooLong, format!("Too long: may not be more than {max} {unit}")),
+            );
         }
         if let Some(min) = self.length_min.filter(|min| length() < *min) {
             return Some(at.breaks(value, format_args!("should be at least {min} chars long")));

@@ -84,24 +84,33 @@ impl Validator {
     }
 
     fn enumeration(&mut self, allowed: &[Value], value: &Value, at: Place<'_>) {
-        let is_it = |known: &Value| known == value || (known.is_f64() && known.as_f64() == value.as_f64());
+        let is_it =
+            |known: &Value| known == value || (known.is_f64() && known.as_f64() == value.as_f64());
         if allowed.is_empty() || allowed.iter().any(is_it) {
             return;
         }
-        let shown = |known: &Value| known.as_str().map_or_else(|| quoted(&known.to_string()), quoted);
+        let shown =
+            |known: &Value| known.as_str().map_or_else(|| quoted(&known.to_string()), quoted);
         let supported = allowed.iter().map(shown).collect::<Vec<_>>().join(", ");
-        let message = format!("Unsupported value: {}: supported values: {supported}", Shown::from(value));
+        let message =
+            format!("Unsupported value: {}: supported values: {supported}", Shown::from(value));
         self.causes.push(at.cause(Reason::NotSupported, message));
     }
 
     fn size(&mut self, node: &Node, size: usize, unit: &str, at: Place<'_>) {
         self.steps += size;
         if size < node.size_min as usize {
-            self.causes.push(at.breaks(&size.into(), format_args!("should have at least {} {unit}", node.size_min)));
+            self.causes.push(at.breaks(
+                &size.into(),
+                format_args!("should have at least {} {unit}", node.size_min),
+            ));
         }
         if let Some(max) = node.size_max.filter(|max| size > *max as usize) {
             let unit = if max == 1 { "item" } else { "items" };
-            self.causes.push(at.cause(Reason::TooMany, format!("Too many: {size}: must have at most {max} {unit}")));
+            self.causes.push(at.cause(
+                Reason::TooMany,
+                format!("Too many: {size}: must have at most {max} {unit}"),
+            ));
         }
     }
 
@@ -119,9 +128,16 @@ impl Validator {
         }
         // A list that had duplicates before it had a type may keep them.
         let found = duplicates(&node.list, items);
-        if !found.is_empty() && old.and_then(Value::as_array).is_none_or(|old| duplicates(&node.list, old).is_empty()) {
+        if !found.is_empty()
+            && old
+                .and_then(Value::as_array)
+                .is_none_or(|old| duplicates(&node.list, old).is_empty())
+        {
             for index in found {
-                let message = format!("Duplicate value: {}", correlation::identity(&node.list, &items[index]));
+                let message = format!(
+                    "Duplicate value: {}",
+                    correlation::identity(&node.list, &items[index])
+                );
                 self.causes.push(Place::Index(&at, index).cause(Reason::Duplicate, message));
             }
         }
@@ -134,19 +150,28 @@ impl Validator {
         for (name, value) in fields {
             let place = Place::Field(&at, name);
             if node.is_closed && self.causes.len() < CAUSES_MAX {
-                self.causes
-                    .push(at.invalid(&name.as_str().into(), format_args!("{place} in body is a forbidden property")));
+                self.causes.push(at.invalid(
+                    &name.as_str().into(),
+                    format_args!("{place} in body is a forbidden property"),
+                ));
             } else if let Some(below) = node.member(name) {
                 self.value(below, value, old.and_then(|old| old.get(name.as_str())), place);
             }
         }
-        for name in node.required.iter().filter(|name| !fields.contains_key(name)).take(CAUSES_MAX) {
-            self.causes.push(Place::Field(&at, name).cause(Reason::Required, "Required value".to_owned()));
+        for name in node.required.iter().filter(|name| !fields.contains_key(name)).take(CAUSES_MAX)
+        {
+            self.causes
+                .push(Place::Field(&at, name).cause(Reason::Required, "Required value".to_owned()));
         }
     }
 
     /// Validates a value against each schema, apart from the findings so far. Returns those that it meets, and the others.
-    fn alternatives(&mut self, nodes: &[Node], value: &Value, at: Place<'_>) -> (Vec<Outcome>, Vec<Outcome>) {
+    fn alternatives(
+        &mut self,
+        nodes: &[Node],
+        value: &Value,
+        at: Place<'_>,
+    ) -> (Vec<Outcome>, Vec<Outcome>) {
         let outer = (take(&mut self.causes), take(&mut self.checks));
         let outcomes = nodes.iter().map(|node| {
             self.value(node, value, None, at);
@@ -161,12 +186,15 @@ impl Validator {
     fn junctors(&mut self, junctors: &Junctors, value: &Value, at: Place<'_>) {
         const ONE_OF: &str = "must validate one and only one schema (oneOf). Found";
         // Of equals, the first.
-        let nearest = |missed: Vec<Outcome>| missed.into_iter().rev().max_by_key(|outcome| outcome.checks);
+        let nearest =
+            |missed: Vec<Outcome>| missed.into_iter().rev().max_by_key(|outcome| outcome.checks);
         let (met, missed) = self.alternatives(&junctors.any_of, value, at);
         match (met.first(), nearest(missed)) {
             (Some(first), _) => self.checks += first.checks,
             (None, None) => {}
-            (None, nearest) => self.refuse(at, "must validate at least one schema (anyOf)", nearest),
+            (None, nearest) => {
+                self.refuse(at, "must validate at least one schema (anyOf)", nearest)
+            }
         }
         let (met, missed) = self.alternatives(&junctors.one_of, value, at);
         match (&met[..], nearest(missed)) {

@@ -23,9 +23,21 @@ fn findings(schema: &str, new: &str, old: Option<&str>) -> String {
 #[test]
 fn values_are_refused_in_kubernetes_words() {
     for (schema, value, expected) in [
-        ("{type: integer}", "a", r#"f: Invalid value: "string": f in body must be of type integer: "string""#),
-        ("{type: integer, maximum: 3}", "4", "f: Invalid value: 4: f in body should be less than or equal to 3"),
-        ("{type: string, pattern: ^a}", "b", r#"f: Invalid value: "b": f in body should match '^a'"#),
+        (
+            "{type: integer}",
+            "a",
+            r#"f: Invalid value: "string": f in body must be of type integer: "string""#,
+        ),
+        (
+            "{type: integer, maximum: 3}",
+            "4",
+            "f: Invalid value: 4: f in body should be less than or equal to 3",
+        ),
+        (
+            "{type: string, pattern: ^a}",
+            "b",
+            r#"f: Invalid value: "b": f in body should match '^a'"#,
+        ),
         ("{type: string, maxLength: 2}", "abc", "f: Too long: may not be more than 2 bytes"),
         ("{type: string, enum: [a]}", "b", r#"f: Unsupported value: "b": supported values: "a""#),
         ("{type: string, nullable: true}", "null", ""),
@@ -65,19 +77,21 @@ fn of_failed_alternatives_the_one_with_most_checks_is_reported() {
         (format!("anyOf: [{short}, {{required: [w]}}]"), "x"),
         (format!("allOf: [{short}, {long}]"), "xwz"),
     ] {
-        let schema =
-            format!("{{type: object, properties: {{a: &s {{type: string}}, x: *s, w: *s, z: *s}}, {junctor}}}");
+        let schema = format!(
+            "{{type: object, properties: {{a: &s {{type: string}}, x: *s, w: *s, z: *s}}, {junctor}}}"
+        );
         let found = findings(&schema, "{a: b}", None);
-        let named: String = "xwz".chars().filter(|name| found.contains(&format!("f.{name}: Required"))).collect();
+        let named: String =
+            "xwz".chars().filter(|name| found.contains(&format!("f.{name}: Required"))).collect();
         assert_eq!(named, expected, "{junctor}: {found}");
     }
 }
 
 #[test]
 fn updates_are_judged_by_what_they_change() {
-    let rising = "{type: integer, x-kubernetes-validations: [{rule: self > oldSelf, message: must rise}]}";
-    let first =
-        "{type: integer, x-kubernetes-validations: [{rule: oldSelf.hasValue() || self == 0, optionalOldSelf: true}]}";
+    let rising =
+        "{type: integer, x-kubernetes-validations: [{rule: self > oldSelf, message: must rise}]}";
+    let first = "{type: integer, x-kubernetes-validations: [{rule: oldSelf.hasValue() || self == 0, optionalOldSelf: true}]}";
     let small = "{type: object, additionalProperties: {type: integer, maximum: 3}}";
     let keyed = "{type: array, x-kubernetes-list-type: map, x-kubernetes-list-map-keys: [k], items: {type: object, required: [k], properties: {k: {type: integer, maximum: 3}}}}";
     for (schema, old, new, is_valid) in [
@@ -113,7 +127,10 @@ fn unsound_schemas_are_refused_with_their_path() {
         ("{type: object, $ref: '#'}", "$ref: Forbidden: $ref is not supported"),
         ("{type: string, pattern: (}", "pattern: Invalid value"),
         ("{type: string, default: 1}", "default: Invalid value"),
-        ("{type: string, anyOf: [{type: string}]}", "anyOf[0].type: Forbidden: must be empty to be structural"),
+        (
+            "{type: string, anyOf: [{type: string}]}",
+            "anyOf[0].type: Forbidden: must be empty to be structural",
+        ),
         (
             "{type: string, x-kubernetes-validations: [{rule: self > 1}]}",
             "x-kubernetes-validations[0].rule: Invalid value",
@@ -171,7 +188,10 @@ fn keywords_without_effect_are_warned_of_once() {
         ("{type: string, format: password}", None),
         ("{type: integer, format: int64}", None),
         ("{type: string, format: int64}", Some(r#"unrecognized format "int64""#)),
-        ("{type: array, x-kubernetes-list-type: set, items: {type: array, items: {type: string}}}", Some(set)),
+        (
+            "{type: array, x-kubernetes-list-type: set, items: {type: array, items: {type: string}}}",
+            Some(set),
+        ),
     ] {
         let crd = definition(&with_field(&yaml(schema)["f"]));
         assert_eq!(schema_warnings(&crd, None), expected.as_slice(), "{schema}");

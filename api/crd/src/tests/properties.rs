@@ -53,15 +53,17 @@ fn schema_and_value() -> BoxedStrategy<(Value, Value)> {
     ]);
     let nested = |inner: BoxedStrategy<(Value, Value)>| {
         prop_oneof![
-            inner
-                .clone()
-                .prop_map(|(schema, value)| (json!({"type": "array", "maxItems": 2, "items": schema}), json!([value]))),
+            inner.clone().prop_map(|(schema, value)| (
+                json!({"type": "array", "maxItems": 2, "items": schema}),
+                json!([value])
+            )),
             inner.clone().prop_map(|(schema, value)| (
                 json!({"type": "object", "additionalProperties": schema}),
                 json!({"a": value})
             )),
             btree_map(select(NAMES), inner, 1..3).prop_map(|fields| {
-                let properties: Value = fields.iter().map(|(name, (schema, _))| (*name, schema.clone())).collect();
+                let properties: Value =
+                    fields.iter().map(|(name, (schema, _))| (*name, schema.clone())).collect();
                 (
                     json!({"type": "object", "properties": properties}),
                     fields.into_iter().map(|(name, (_, value))| (name, value)).collect(),
@@ -71,7 +73,9 @@ fn schema_and_value() -> BoxedStrategy<(Value, Value)> {
     };
     leaves
         .prop_recursive(4, 32, 2, nested)
-        .prop_map(|(schema, value)| (with_field(&schema), json!({"metadata": {"name": "a"}, "f": value})))
+        .prop_map(|(schema, value)| {
+            (with_field(&schema), json!({"metadata": {"name": "a"}, "f": value}))
+        })
         .boxed()
 }
 

@@ -34,18 +34,31 @@ fn validate_url(url: Cursor<'_, String>, findings: &mut Findings) {
     let (scheme, rest) = rest.split_once("://").unwrap_or_default();
     let authority = rest.split('/').next().unwrap_or_default();
     let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
-    let port = host.rsplit(']').next().and_then(|tail| tail.split_once(':')).map_or("", |(_, port)| port);
-    if url.text().contains(char::is_control) || host.contains(' ') || !port.bytes().all(|b| b.is_ascii_digit()) {
-        let message = format!("url must be a valid URL: parse {:?}: invalid character; {FORM}", url.text());
+    let port =
+        host.rsplit(']').next().and_then(|tail| tail.split_once(':')).map_or("", |(_, port)| port);
+    if url.text().contains(char::is_control)
+        || host.contains(' ')
+        || !port.bytes().all(|b| b.is_ascii_digit())
+    {
+        let message =
+            format!("url must be a valid URL: parse {:?}: invalid character; {FORM}", url.text());
         return findings.required(url.at, &message);
     }
     if !scheme.eq_ignore_ascii_case("https") {
-        findings.invalid(url.at, scheme, &format!("'https' is the only allowed URL scheme; {FORM}"));
+        findings.invalid(
+            url.at,
+            scheme,
+            &format!("'https' is the only allowed URL scheme; {FORM}"),
+        );
     }
     if host.is_empty() {
         findings.invalid(url.at, host, &format!("host must be specified; {FORM}"));
     }
-    for (given, what) in [(user, "user information is"), (fragment, "fragments are"), (query, "query parameters are")] {
+    for (given, what) in [
+        (user, "user information is"),
+        (fragment, "fragments are"),
+        (query, "query parameters are"),
+    ] {
         if !given.is_empty() {
             findings.invalid(url.at, given, &format!("{what} not permitted in the URL"));
         }
@@ -56,12 +69,17 @@ fn validate_path(path: Cursor<'_, String>, findings: &mut Findings) {
     if matches!(path.text(), "" | "/") {
         return;
     }
-    let Some(segments) = path.text().strip_prefix('/') else { return path.invalid("must start with a '/'", findings) };
+    let Some(segments) = path.text().strip_prefix('/') else {
+        return path.invalid("must start with a '/'", findings);
+    };
     // Each finding repeats the whole path, so the first bad segment is the only one named.
-    let fault = segments.split_terminator('/').enumerate().find_map(|(index, segment)| match segment {
-        "" => Some(format!("segment[{index}] may not be empty")),
-        _ => names::dns1123_subdomain(segment).first().map(|message| format!("segment[{index}]: {message}")),
-    });
+    let fault =
+        segments.split_terminator('/').enumerate().find_map(|(index, segment)| match segment {
+            "" => Some(format!("segment[{index}] may not be empty")),
+            _ => names::dns1123_subdomain(segment)
+                .first()
+                .map(|message| format!("segment[{index}]: {message}")),
+        });
     if let Some(message) = fault {
         path.invalid(&message, findings);
     }

@@ -43,7 +43,10 @@ pub(super) fn validate(matcher: Cursor<'_, MatchResources>, findings: &mut Findi
     }
 }
 
-pub(super) fn validate_conditions(conditions: Cursor<'_, ListOf<MatchCondition>>, findings: &mut Findings) {
+pub(super) fn validate_conditions(
+    conditions: Cursor<'_, ListOf<MatchCondition>>,
+    findings: &mut Findings,
+) {
     conditions.each(CONDITIONS_MAX, findings, &|condition, findings| {
         require_expression(condition.field(MatchCondition::EXPRESSION), "", findings);
         condition.field(MatchCondition::NAME).required_name(names::qualified_name, findings);
@@ -52,7 +55,11 @@ pub(super) fn validate_conditions(conditions: Cursor<'_, ListOf<MatchCondition>>
 }
 
 /// An expression must be more than white space.
-pub(super) fn require_expression(expression: Cursor<'_, String>, detail: &str, findings: &mut Findings) {
+pub(super) fn require_expression(
+    expression: Cursor<'_, String>,
+    detail: &str,
+    findings: &mut Findings,
+) {
     if expression.text().trim().is_empty() {
         findings.required(expression.at, detail);
     }
@@ -89,7 +96,10 @@ fn validate_resources(resources: Cursor<'_, ListOf<String>>, findings: &mut Find
         let Some((resource, subresource)) = item.text().split_once('/') else { continue };
         for wildcard in [format!("{resource}/*"), format!("*/{subresource}")] {
             if earlier.contains(wildcard.as_str()) {
-                item.invalid(&format!("if '{wildcard}' is present, must not specify {}", item.text()), findings);
+                item.invalid(
+                    &format!("if '{wildcard}' is present, must not specify {}", item.text()),
+                    findings,
+                );
             }
         }
         earlier.insert(item.text());
@@ -99,6 +109,9 @@ fn validate_resources(resources: Cursor<'_, ListOf<String>>, findings: &mut Find
     }
     let last_plain = resources.iter().rfind(|name| !name.contains('/'));
     if resources.contains("*") && last_plain != Some("*") {
-        resources.invalid("if '*' is present, must not specify other resources without subresources", findings);
+        resources.invalid(
+            "if '*' is present, must not specify other resources without subresources",
+            findings,
+        );
     }
 }

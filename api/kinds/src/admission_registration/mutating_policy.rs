@@ -2,9 +2,9 @@
 
 use api_types::View;
 use api_types::admissionregistration::{
-    JSONPatch, MatchResources, MutatingAdmissionPolicy as Policy, MutatingAdmissionPolicyBinding as Binding,
-    MutatingAdmissionPolicyBindingSpec as BindingSpec, MutatingAdmissionPolicySpec as Spec, Mutation,
-    NamedRuleWithOperations as Rule, PatchType,
+    JSONPatch, MatchResources, MutatingAdmissionPolicy as Policy,
+    MutatingAdmissionPolicyBinding as Binding, MutatingAdmissionPolicyBindingSpec as BindingSpec,
+    MutatingAdmissionPolicySpec as Spec, Mutation, NamedRuleWithOperations as Rule, PatchType,
 };
 
 use super::matching::require_expression;
@@ -26,7 +26,9 @@ pub static MUTATING_ADMISSION_POLICY: Kind = Kind {
         ..STRATEGY
     },
     columns: &[integer("Mutations"), column("ParamKind"), column("Age")],
-    cells: |object, now_us| policy::cells(object, Policy::of(object).spec().mutations().len(), now_us),
+    cells: |object, now_us| {
+        policy::cells(object, Policy::of(object).spec().mutations().len(), now_us)
+    },
     ..BASE
 };
 
@@ -63,7 +65,8 @@ fn forbid_delete(matcher: Cursor<'_, MatchResources>, findings: &mut Findings) {
     let rules = matcher.field(MatchResources::RESOURCE_RULES);
     for rule in rules.items() {
         let operations = rule.field(Rule::OPERATIONS);
-        for operation in operations.items().filter(|operation| !MUTABLE.contains(&operation.text())) {
+        for operation in operations.items().filter(|operation| !MUTABLE.contains(&operation.text()))
+        {
             findings.unsupported(rules.at.child(Rule::OPERATIONS), operation.text(), &MUTABLE);
         }
     }
@@ -71,7 +74,8 @@ fn forbid_delete(matcher: Cursor<'_, MatchResources>, findings: &mut Findings) {
 
 fn validate_mutation(mutation: Cursor<'_, Mutation>, findings: &mut Findings) {
     let patch_type = mutation.field(Mutation::PATCH_TYPE);
-    let (json_patch, configuration) = (Mutation::JSON_PATCH.untyped(), Mutation::APPLY_CONFIGURATION.untyped());
+    let (json_patch, configuration) =
+        (Mutation::JSON_PATCH.untyped(), Mutation::APPLY_CONFIGURATION.untyped());
     let (wanted, other) = match patch_type.read() {
         Some(PatchType::JSONPatch) => (json_patch, configuration),
         Some(PatchType::ApplyConfiguration) => (configuration, json_patch),

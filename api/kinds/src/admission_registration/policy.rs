@@ -4,8 +4,9 @@ use api_json::Value;
 use api_types::View;
 use api_types::admissionregistration::{
     FailurePolicyType, MatchResources, ParamKind, ParamRef, ValidatingAdmissionPolicy as Policy,
-    ValidatingAdmissionPolicyBinding as Binding, ValidatingAdmissionPolicyBindingSpec as BindingSpec,
-    ValidatingAdmissionPolicySpec as Spec, Variable,
+    ValidatingAdmissionPolicyBinding as Binding,
+    ValidatingAdmissionPolicyBindingSpec as BindingSpec, ValidatingAdmissionPolicySpec as Spec,
+    Variable,
 };
 
 use super::{BASE, STRATEGY, matching};
@@ -21,7 +22,9 @@ pub(super) const BINDING: Kind = Kind {
     strategy: Strategy {
         default: |binding| {
             let spec = Binding::of_mut(binding).get_mut(Binding::SPEC);
-            spec.and_then(|spec| spec.get_mut(BindingSpec::MATCH_RESOURCES)).into_iter().for_each(matching::default);
+            spec.and_then(|spec| spec.get_mut(BindingSpec::MATCH_RESOURCES))
+                .into_iter()
+                .for_each(matching::default);
         },
         ..STRATEGY
     },
@@ -56,7 +59,11 @@ pub(super) fn validate(spec: Cursor<'_, Spec>, findings: &mut Findings) {
         {
             name.invalid("must be a valid CEL identifier", findings);
         }
-        matching::require_expression(variable.field(Variable::EXPRESSION), "expression is not specified", findings);
+        matching::require_expression(
+            variable.field(Variable::EXPRESSION),
+            "expression is not specified",
+            findings,
+        );
     }
 }
 
@@ -64,14 +71,19 @@ fn api_version(api_version: &str) -> Vec<String> {
     match api_version.split('/').collect::<Vec<_>>()[..] {
         [_, ""] => vec!["version must be specified".to_owned()],
         [version] | ["", version] => names::dns1035_label(version),
-        [group, version] => [names::dns1123_subdomain(group), names::dns1035_label(version)].concat(),
+        [group, version] => {
+            [names::dns1123_subdomain(group), names::dns1035_label(version)].concat()
+        }
         _ => vec![format!("unexpected GroupVersion string: {api_version}")],
     }
 }
 
 fn kind_name(kind: &str) -> Vec<String> {
     let messages = names::dns1035_label(&kind.to_lowercase());
-    messages.iter().map(|message| format!("may have mixed case, but should otherwise match: {message}")).collect()
+    messages
+        .iter()
+        .map(|message| format!("may have mixed case, but should otherwise match: {message}"))
+        .collect()
 }
 
 pub(super) fn validate_binding(spec: Cursor<'_, BindingSpec>, findings: &mut Findings) {
@@ -87,7 +99,9 @@ pub(super) fn validate_binding(spec: Cursor<'_, BindingSpec>, findings: &mut Fin
                 findings.forbidden(at, "name and selector are mutually exclusive");
             }
         }
-        reference.field(ParamRef::PARAMETER_NOT_FOUND_ACTION).required_one_of(&["Deny", "Allow"], findings);
+        reference
+            .field(ParamRef::PARAMETER_NOT_FOUND_ACTION)
+            .required_one_of(&["Deny", "Allow"], findings);
     }
     matching::validate(spec.field(BindingSpec::MATCH_RESOURCES), findings);
 }
@@ -105,7 +119,9 @@ fn binding_cells(binding: &Value, now_us: i64) -> Vec<Cell> {
     let spec = Binding::of(binding).spec();
     let reference = spec.param_ref();
     let parameters = match (reference.namespace(), reference.name()) {
-        (_, "") if reference.has(ParamRef::SELECTOR) => selector::format(reference.selector().json()),
+        (_, "") if reference.has(ParamRef::SELECTOR) => {
+            selector::format(reference.selector().json())
+        }
         (_, "") => "<unset>".to_owned(),
         ("", name) => format!("*/{name}"),
         (namespace, name) => format!("{namespace}/{name}"),

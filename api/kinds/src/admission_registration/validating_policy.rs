@@ -3,8 +3,9 @@
 use api_json::Value;
 use api_types::admissionregistration::{
     AuditAnnotation, ExpressionWarning, TypeChecking, ValidatingAdmissionPolicy as Policy,
-    ValidatingAdmissionPolicyBinding as Binding, ValidatingAdmissionPolicyBindingSpec as BindingSpec,
-    ValidatingAdmissionPolicySpec as Spec, ValidatingAdmissionPolicyStatus as Status, Validation, ValidationAction,
+    ValidatingAdmissionPolicyBinding as Binding,
+    ValidatingAdmissionPolicyBindingSpec as BindingSpec, ValidatingAdmissionPolicySpec as Spec,
+    ValidatingAdmissionPolicyStatus as Status, Validation, ValidationAction,
 };
 use api_types::{ListOf, View};
 
@@ -35,7 +36,9 @@ pub static VALIDATING_ADMISSION_POLICY: Kind = Kind {
         ..Strategy::SPEC_AND_STATUS
     },
     columns: &[integer("Validations"), column("ParamKind"), column("Age")],
-    cells: |object, now_us| policy::cells(object, Policy::of(object).spec().validations().len(), now_us),
+    cells: |object, now_us| {
+        policy::cells(object, Policy::of(object).spec().validations().len(), now_us)
+    },
     ..BASE
 };
 
@@ -55,10 +58,12 @@ pub static VALIDATING_ADMISSION_POLICY_BINDING: Kind = Kind {
 fn validate(object: &Value) -> Causes {
     findings_at(object, Policy::SPEC, |spec, findings| {
         policy::validate(spec, findings);
-        let (validations, annotations) = (spec.field(Spec::VALIDATIONS), spec.field(Spec::AUDIT_ANNOTATIONS));
+        let (validations, annotations) =
+            (spec.field(Spec::VALIDATIONS), spec.field(Spec::AUDIT_ANNOTATIONS));
         if validations.is_empty() && annotations.is_empty() {
             for at in [validations.at, annotations.at] {
-                findings.required(at, "validations or auditAnnotations must contain at least one item");
+                findings
+                    .required(at, "validations or auditAnnotations must contain at least one item");
             }
         }
         validations.items().for_each(|rule| validate_rule(rule, findings));
@@ -77,7 +82,8 @@ fn validate_rule(rule: Cursor<'_, Validation>, findings: &mut Findings) {
     if message.text().trim().contains(['\n', '\r']) {
         message.invalid("must not contain line breaks", findings);
     }
-    rule.field(Validation::REASON).one_of(&["Forbidden", "Invalid", "RequestEntityTooLarge"], findings);
+    rule.field(Validation::REASON)
+        .one_of(&["Forbidden", "Invalid", "RequestEntityTooLarge"], findings);
 }
 
 fn validate_audit_annotations(
@@ -98,19 +104,28 @@ fn validate_audit_annotations(
                 "requires metadata.name be non-empty",
             );
         } else {
-            findings.names(annotation.at.child(AuditAnnotation::KEY), &key, names::qualified_name(&key));
+            findings.names(
+                annotation.at.child(AuditAnnotation::KEY),
+                &key,
+                names::qualified_name(&key),
+            );
         }
         let expression = annotation.field(AuditAnnotation::VALUE_EXPRESSION);
         require_expression(expression, "valueExpression is not specified", findings);
         if expression.text().trim().len() > AUDIT_EXPRESSION_BYTES_MAX {
-            findings.required(expression.at, &format!("must not exceed {AUDIT_EXPRESSION_BYTES_MAX} bytes in length"));
+            findings.required(
+                expression.at,
+                &format!("must not exceed {AUDIT_EXPRESSION_BYTES_MAX} bytes in length"),
+            );
         }
     }
     annotations.unique_field(AuditAnnotation::KEY, findings);
 }
 
 fn validate_status(status: Cursor<'_, Status>, findings: &mut Findings) {
-    for warning in status.field(Status::TYPE_CHECKING).field(TypeChecking::EXPRESSION_WARNINGS).items() {
+    for warning in
+        status.field(Status::TYPE_CHECKING).field(TypeChecking::EXPRESSION_WARNINGS).items()
+    {
         warning.field(ExpressionWarning::WARNING).require("", findings);
         warning.field(ExpressionWarning::FIELD_REF).require("", findings);
     }

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use api_json::Value;
 use api_types::admissionregistration::{
-    FailurePolicyType, MatchResources, MutatingWebhook as Webhook, MutatingWebhookConfiguration as Configuration,
-    ReinvocationPolicyType, RuleWithOperations, ScopeType,
+    FailurePolicyType, MatchResources, MutatingWebhook as Webhook,
+    MutatingWebhookConfiguration as Configuration, ReinvocationPolicyType, RuleWithOperations,
+    ScopeType,
 };
 use api_types::{ListOf, View};
 
@@ -62,7 +63,8 @@ fn set_defaults(configuration: &mut Value) {
     for hook in Configuration::of_mut(configuration).each_mut(Configuration::WEBHOOKS) {
         hook.set_default(Webhook::FAILURE_POLICY, FailurePolicyType::Fail);
         matching::default(MatchResources::of_mut(hook.json_mut()));
-        hook.each_mut(Webhook::RULES).for_each(|rule| rule.set_default(RuleWithOperations::SCOPE, ScopeType::All));
+        hook.each_mut(Webhook::RULES)
+            .for_each(|rule| rule.set_default(RuleWithOperations::SCOPE, ScopeType::All));
         hook.set_default(Webhook::TIMEOUT_SECONDS, 10);
         hook.get_mut(Webhook::CLIENT_CONFIG).into_iter().for_each(client_config::default);
     }
@@ -71,7 +73,9 @@ fn set_defaults(configuration: &mut Value) {
 fn validate(hooks: Cursor<'_, ListOf<Webhook>>, findings: &mut Findings) {
     for hook in hooks.items() {
         hook.field(Webhook::NAME).required_name(fully_qualified, findings);
-        hook.field(Webhook::RULES).items().for_each(|rule| matching::validate_rule(rule.cast(), findings));
+        hook.field(Webhook::RULES)
+            .items()
+            .for_each(|rule| matching::validate_rule(rule.cast(), findings));
         matching::validate(hook.cast(), findings);
         hook.field(Webhook::FAILURE_POLICY).known(findings);
         let side_effects = hook.field(Webhook::SIDE_EFFECTS);
@@ -92,7 +96,8 @@ fn validate(hooks: Cursor<'_, ListOf<Webhook>>, findings: &mut Findings) {
 fn fully_qualified(name: &str) -> Vec<String> {
     let mut messages = names::dns1123_subdomain(name);
     if messages.is_empty() && name.split('.').count() < 3 {
-        messages.push("should be a domain with at least three segments separated by dots".to_owned());
+        messages
+            .push("should be a domain with at least three segments separated by dots".to_owned());
     }
     messages
 }

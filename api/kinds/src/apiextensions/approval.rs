@@ -27,8 +27,12 @@ pub enum Approval<'a> {
 impl<'a> Approval<'a> {
     /// `None` for a group that needs no approval.
     pub(super) fn of(group: &str, annotation: &'a str) -> Option<Self> {
-        let is_below = |domain| group.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
-        let is_url = annotation.split_once("://").is_some_and(|(scheme, rest)| !scheme.is_empty() && !rest.is_empty());
+        let is_below = |domain| {
+            group.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+        };
+        let is_url = annotation
+            .split_once("://")
+            .is_some_and(|(scheme, rest)| !scheme.is_empty() && !rest.is_empty());
         (is_below("k8s.io") || is_below("kubernetes.io")).then_some(match annotation {
             "" => Self::Missing,
             _ if annotation.starts_with("unapproved") => Self::Bypassed(annotation),
@@ -54,7 +58,9 @@ impl<'a> Approval<'a> {
             Self::Approved(url) => format!("approved in {url}"),
             Self::Bypassed(reason) => format!("not approved: {reason:?}"),
             Self::Invalid(_) => {
-                format!("{demand} with either a URL or a reason starting with \"unapproved\", {EXPLANATION}")
+                format!(
+                    "{demand} with either a URL or a reason starting with \"unapproved\", {EXPLANATION}"
+                )
             }
             Self::Missing => format!("{demand}, {EXPLANATION}"),
         }
@@ -71,7 +77,9 @@ pub(super) fn validate(new: &Value, old: Option<&Value>) -> Causes {
     let at = Path::root("metadata.annotations");
     match approval(new).filter(|new| old.and_then(approval) != Some(*new)) {
         Some(found @ Approval::Missing) => findings.required(at.key(ANNOTATION), &found.message()),
-        Some(found @ Approval::Invalid(value)) => findings.invalid(at.key(ANNOTATION), value, &found.message()),
+        Some(found @ Approval::Invalid(value)) => {
+            findings.invalid(at.key(ANNOTATION), value, &found.message())
+        }
         _ => {}
     }
     findings.done()

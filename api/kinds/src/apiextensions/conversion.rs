@@ -18,7 +18,8 @@ const REVIEW_VERSIONS: Path<'static> = Path::root("spec.conversion.conversionRev
 
 pub(super) fn validate(conversion: Cursor<'_, Conversion>, findings: &mut Findings) {
     let config = Cursor::new(conversion.webhook().client_config().json(), CLIENT);
-    let versions = Cursor::new(conversion.webhook().conversion_review_versions().json(), REVIEW_VERSIONS);
+    let versions =
+        Cursor::new(conversion.webhook().conversion_review_versions().json(), REVIEW_VERSIONS);
     conversion.field(Conversion::STRATEGY).required_one_of(&["None", "Webhook"], findings);
     if conversion.strategy() == "Webhook" {
         client(config, findings);

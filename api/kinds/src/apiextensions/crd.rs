@@ -247,8 +247,7 @@ mod tests {
 
     fn established(plural: &str, group: &str, description: &str) -> Crd {
         let names = json!({"plural": plural, "kind": "Service", "listKind": "Services"});
-        let version =
-            json!({"name": "v1", "storage": true, "schema": {"openAPIV3Schema": {"description": description}}});
+        let version = json!({"name": "v1", "storage": true, "schema": {"openAPIV3Schema": {"description": description}}});
         let crd = json!({
             "spec": {"group": group, "names": names, "scope": "Namespaced", "versions": [version]},
             "status": {"acceptedNames": names, "conditions": [{"type": "Established", "status": "True"}]},
@@ -261,7 +260,10 @@ mod tests {
         let kind = established("services", "example.com", "first").storage_kind().unwrap();
         assert!(kind.is(established("services", "example.com", "second").kind("v1").unwrap()));
         assert_eq!(kind.key("a", "b"), "/registry/example.com/services/a/b");
-        assert_eq!((kind.builtin_name(), &*kind.list_kind(), kind.schema), ("", "Services", "com.example.v1.Service"));
+        assert_eq!(
+            (kind.builtin_name(), &*kind.list_kind(), kind.schema),
+            ("", "Services", "com.example.v1.Service")
+        );
     }
 
     #[test]
@@ -297,14 +299,18 @@ mod tests {
         }));
         assert_eq!((crd.name(), &*crd.metadata.uid, crd.metadata.generation), ("n", "u", 2));
         assert!(crd.is_terminating() && crd.conversion_webhook().is_some());
-        assert_eq!((crd.approval(), &*crd.spec.scope), (Some(Approval::Bypassed("unapproved")), "Cluster"));
+        assert_eq!(
+            (crd.approval(), &*crd.spec.scope),
+            (Some(Approval::Bypassed("unapproved")), "Cluster")
+        );
         let Names { plural, singular, short_names, kind, list_kind, categories } = &crd.spec.names;
         assert_eq!(
             [plural, singular, &short_names[0], kind, list_kind, &categories[0]],
             ["p", "s", "n", "K", "L", "c"]
         );
         assert_eq!([&crd.status.accepted_names.plural, &crd.stored_versions()[0]], ["a", "v1"]);
-        let Condition { ty, status, last_transition_time, reason, message, observed_generation } = &crd.conditions()[0];
+        let Condition { ty, status, last_transition_time, reason, message, observed_generation } =
+            &crd.conditions()[0];
         assert_eq!([ty, status, reason, message], ["T", "True", "r", "m"]);
         assert_eq!((last_transition_time.as_deref(), *observed_generation), (Some("t"), 3));
     }
@@ -323,7 +329,12 @@ mod tests {
             selectable_fields: [{ json_path: "s" }],
         }] } }));
         let version = &crd.spec.versions[0];
-        assert!(version.served && version.storage && version.deprecated && version.subresources.status.is_some());
+        assert!(
+            version.served
+                && version.storage
+                && version.deprecated
+                && version.subresources.status.is_some()
+        );
         assert_eq!((&*version.name, version.deprecation_warning.as_deref()), ("v1", Some("w")));
         let scale = version.subresources.scale.as_ref().unwrap();
         assert_eq!(

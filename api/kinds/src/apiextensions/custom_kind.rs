@@ -12,12 +12,15 @@ use api_types::View;
 use api_types::meta::{ObjectMeta, PartialObjectMetadata as Object};
 
 use super::crd::{Crd, CrdVersion, Names};
-use crate::kind::{CustomNames, SCALE, drop_status, keep_all_but_status, keep_status, set_generation, status};
+use crate::kind::{
+    CustomNames, SCALE, drop_status, keep_all_but_status, keep_status, set_generation, status,
+};
 use crate::meta::is_standard_finalizer;
 use crate::{Kind, Scope, Strategy};
 
 /// In the order in which Kubernetes lists them for custom resources.
-const VERBS: &[&str] = &["delete", "deletecollection", "get", "list", "patch", "create", "update", "watch"];
+const VERBS: &[&str] =
+    &["delete", "deletecollection", "get", "list", "patch", "create", "update", "watch"];
 
 /// Without `/status`, the status is a field like any other.
 const WITHOUT_STATUS: Strategy = Strategy {
@@ -55,7 +58,10 @@ struct Signature {
 
 pub(super) fn of(crd: &Crd, version: &CrdVersion) -> &'static Kind {
     static INTERNED: Mutex<BTreeMap<&Signature, &Kind>> = Mutex::new(BTreeMap::new());
-    let selectable = version.selectable_fields.iter().map(|field| field.json_path.trim_start_matches('.').to_owned());
+    let selectable = version
+        .selectable_fields
+        .iter()
+        .map(|field| field.json_path.trim_start_matches('.').to_owned());
     let signature = Signature {
         group: crd.spec.group.clone(),
         version: version.name.clone(),
@@ -78,8 +84,11 @@ pub(super) fn of(crd: &Crd, version: &CrdVersion) -> &'static Kind {
 
 fn build(signature: &'static Signature) -> Kind {
     let Signature { group, version, names, .. } = signature;
-    let list = |names: &'static [String]| &*Box::leak(names.iter().map(String::as_str).collect::<Box<[_]>>());
-    let subresources = [signature.has_status.then(|| status(&names.kind)), signature.has_scale.then_some(SCALE)];
+    let list = |names: &'static [String]| {
+        &*Box::leak(names.iter().map(String::as_str).collect::<Box<[_]>>())
+    };
+    let subresources =
+        [signature.has_status.then(|| status(&names.kind)), signature.has_scale.then_some(SCALE)];
     let schema: Vec<&str> = group.rsplit('.').chain([&**version, &*names.kind]).collect();
     Kind {
         group,
@@ -94,7 +103,10 @@ fn build(signature: &'static Signature) -> Kind {
         subresources: Box::leak(subresources.into_iter().flatten().collect::<Box<[_]>>()),
         verbs: VERBS,
         strategy: if signature.has_status { WITH_STATUS } else { WITHOUT_STATUS },
-        custom: Some(CustomNames { list_kind: &names.list_kind, selectable: list(&signature.selectable) }),
+        custom: Some(CustomNames {
+            list_kind: &names.list_kind,
+            selectable: list(&signature.selectable),
+        }),
         ..Kind::BASE
     }
 }
@@ -103,7 +115,9 @@ fn build(signature: &'static Signature) -> Kind {
 fn bump_generation(new: &mut Value, old: &Value) {
     let is_in = |one: &Value, other: &Value| {
         let mut fields = one.as_object().into_iter().flatten();
-        fields.all(|(name, value)| name == Object::METADATA.name() || other.get(name.as_str()) == Some(value))
+        fields.all(|(name, value)| {
+            name == Object::METADATA.name() || other.get(name.as_str()) == Some(value)
+        })
     };
     let changed = !is_in(new, old) || !is_in(old, new);
     set_generation(new, Object::of(old).metadata().generation().unwrap_or(0) + i64::from(changed));
@@ -128,7 +142,10 @@ fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
             "metadata.finalizers: {name:?}: prefer a domain-qualified finalizer name{path} to avoid accidental conflicts with other finalizer writers"
         )
     };
-    finalizers(new).filter(|name| !is_standard_finalizer(name) && !known.contains(name)).map(warning).collect()
+    finalizers(new)
+        .filter(|name| !is_standard_finalizer(name) && !known.contains(name))
+        .map(warning)
+        .collect()
 }
 
 fn finalizers(object: &Value) -> impl Iterator<Item = &str> {

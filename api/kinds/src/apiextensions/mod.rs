@@ -13,8 +13,9 @@ pub use validate::{each_schema, each_selectable_fields};
 
 use api_json::Value;
 use api_types::apiextensions::{
-    CustomResourceConversion, CustomResourceDefinition as Definition, CustomResourceDefinitionCondition,
-    CustomResourceDefinitionNames, CustomResourceDefinitionSpec as Spec, CustomResourceDefinitionStatus as Status,
+    CustomResourceConversion, CustomResourceDefinition as Definition,
+    CustomResourceDefinitionCondition, CustomResourceDefinitionNames,
+    CustomResourceDefinitionSpec as Spec, CustomResourceDefinitionStatus as Status,
     CustomResourceDefinitionVersion as Version, ServiceReference,
 };
 use api_types::{AnyCondition, ConditionStatus, View, typed};
@@ -51,7 +52,8 @@ pub static CUSTOM_RESOURCE_DEFINITION: Kind = Kind {
             keep_status(new, old);
             // In a schema every empty value says something: `default: false`, `maxItems: 0`, `status: {}`.
             let (spec, before) = (Definition::of(new).spec(), Definition::of(old));
-            let generation = before.metadata().generation().unwrap_or(0) + i64::from(spec != before.spec());
+            let generation =
+                before.metadata().generation().unwrap_or(0) + i64::from(spec != before.spec());
             set_generation(new, generation);
             record_storage_version(Definition::of_mut(new));
         },
@@ -79,10 +81,18 @@ fn cells(object: &Value, _now_us: i64) -> Vec<Cell> {
     let crd = Definition::of(object);
     let spec = crd.spec();
     let shown = |version: &Version| {
-        format!("{}{}", version.name(), if version.storage() == Some(true) { "(storage)" } else { "" })
+        format!(
+            "{}{}",
+            version.name(),
+            if version.storage() == Some(true) { "(storage)" } else { "" }
+        )
     };
-    let mut versions: Vec<String> =
-        spec.versions().iter().filter(|version| version.served() == Some(true)).map(shown).collect();
+    let mut versions: Vec<String> = spec
+        .versions()
+        .iter()
+        .filter(|version| version.served() == Some(true))
+        .map(shown)
+        .collect();
     versions.sort();
     vec![
         spec.scope().into(),
@@ -99,17 +109,28 @@ fn default(crd: &mut Value) {
     let Some(spec) = Definition::of_mut(crd).get_mut(Definition::SPEC) else { return };
     if let Some(names) = spec.get_mut(Spec::NAMES).filter(|names| !names.kind().is_empty()) {
         names.default_text(CustomResourceDefinitionNames::SINGULAR, names.kind().to_lowercase());
-        names.default_text(CustomResourceDefinitionNames::LIST_KIND, format!("{}List", names.kind()));
+        names.default_text(
+            CustomResourceDefinitionNames::LIST_KIND,
+            format!("{}List", names.kind()),
+        );
     }
     spec.set_default(Spec::CONVERSION, typed!(CustomResourceConversion { strategy: "None" }));
     if spec.conversion().webhook().client_config().service().is_present() {
-        spec.conversion_mut().webhook_mut().client_config_mut().service_mut().set_default(ServiceReference::PORT, 443);
+        spec.conversion_mut()
+            .webhook_mut()
+            .client_config_mut()
+            .service_mut()
+            .set_default(ServiceReference::PORT, 443);
     }
 }
 
 /// Adds the storage version to `status.storedVersions`: objects may exist in it from here on.
 fn record_storage_version(crd: &mut Definition) {
-    let Some(storage) = crd.spec().versions().iter().find(|version| version.storage() == Some(true)) else { return };
+    let Some(storage) =
+        crd.spec().versions().iter().find(|version| version.storage() == Some(true))
+    else {
+        return;
+    };
     let name = storage.text(Version::NAME).map(str::to_owned);
     if !crd.status().stored_versions().contains(storage.name()) {
         crd.status_mut().stored_versions_mut().push(name);
@@ -122,11 +143,12 @@ pub fn begin_deletion(object: &mut Value, now_us: i64) {
     if !crd.metadata().finalizers().contains(CLEANUP_FINALIZER) {
         crd.metadata_mut().finalizers_mut().push(CLEANUP_FINALIZER);
     }
-    let mut terminating =
-        typed!(CustomResourceDefinitionCondition { type: "Terminating", status: ConditionStatus::True });
+    let mut terminating = typed!(CustomResourceDefinitionCondition { type: "Terminating", status: ConditionStatus::True });
     terminating.stamp_transition(None, now_us);
     terminating.set_reason("InstanceDeletionPending");
-    terminating.set_message("CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon");
+    terminating.set_message(
+        "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon",
+    );
     let conditions = crd.status_mut().conditions_mut();
     conditions.remove_condition("Terminating");
     conditions.push(terminating);

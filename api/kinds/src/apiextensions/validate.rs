@@ -18,17 +18,24 @@ use crate::validation::{Cursor, findings_at};
 use crate::{Causes, meta, names};
 
 const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
-const COLUMN_FORMATS: [&str; 8] = ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
+const COLUMN_FORMATS: [&str; 8] =
+    ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
 const NO_JSON_PATH: &str = "must be a simple json path starting with .";
 
 /// Visits the versions that have a field, with the path of that field in findings. What all versions have alike is visited once, and
 /// is at `spec.<shared>`, where Kubernetes' internal type keeps it.
-fn each_version<T>(crd: &Value, field: Field<Version, T>, shared: &str, mut visit: impl FnMut(&Value, Path<'_>)) {
+fn each_version<T>(
+    crd: &Value,
+    field: Field<Version, T>,
+    shared: &str,
+    mut visit: impl FnMut(&Value, Path<'_>),
+) {
     let spec = Cursor::top(crd, Definition::SPEC);
     let versions = spec.field(Spec::VERSIONS);
     match versions.as_slice() {
         [first, others @ ..]
-            if first.has(field) && others.iter().all(|other| other.json_at(field) == first.json_at(field)) =>
+            if first.has(field)
+                && others.iter().all(|other| other.json_at(field) == first.json_at(field)) =>
         {
             visit(first.json(), spec.at.field(shared));
         }
@@ -52,7 +59,9 @@ pub fn each_selectable_fields(crd: &Value, visit: impl FnMut(&Value, Path<'_>)) 
 
 /// [`each_version`] for a field that the internal type calls the same.
 fn each_field<T>(crd: &Value, name: Field<Version, T>, mut visit: impl FnMut(Cursor<'_, T>)) {
-    each_version(crd, name, name.name(), |version, at| visit(Cursor::new(Version::of(version).json_at(name), at)));
+    each_version(crd, name, name.name(), |version, at| {
+        visit(Cursor::new(Version::of(version).json_at(name), at))
+    });
 }
 
 pub(super) fn validate(object: &Value) -> Causes {
@@ -62,7 +71,8 @@ pub(super) fn validate(object: &Value) -> Causes {
         spec.field(Spec::SCOPE).required_one_of(&["Cluster", "Namespaced"], findings);
         versions(spec.field(Spec::VERSIONS), findings);
         // Kubernetes' internal type repeats the name of the first version.
-        if let Some(first) = spec.versions().iter().next().filter(|first| !first.name().is_empty()) {
+        if let Some(first) = spec.versions().iter().next().filter(|first| !first.name().is_empty())
+        {
             label(Cursor::new(first.json_at(Version::NAME), spec.at.field("version")), findings);
         }
         for name in [Names::PLURAL, Names::SINGULAR, Names::KIND, Names::LIST_KIND] {
@@ -78,7 +88,11 @@ pub(super) fn validate(object: &Value) -> Causes {
             columns.items().for_each(|one| column(one, findings));
         });
         conversion::validate(spec.field(Spec::CONVERSION), findings);
-        stored_versions(Cursor::top(object, Definition::STATUS).field(Status::STORED_VERSIONS), &spec, findings);
+        stored_versions(
+            Cursor::top(object, Definition::STATUS).field(Status::STORED_VERSIONS),
+            &spec,
+            findings,
+        );
         let preserves = spec.field(Spec::PRESERVE_UNKNOWN_FIELDS);
         if preserves.is_true() {
             let why = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead";
@@ -96,14 +110,21 @@ pub(super) fn validate(object: &Value) -> Causes {
 pub(super) fn validate_create(object: &Value) -> Causes {
     let (spec, mut findings) = (Definition::of(object).spec(), Findings::default());
     let wanted = format!("{}.{}", spec.names().plural(), spec.group());
-    meta::require_name(object, &wanted, "must be spec.names.plural+\".\"+spec.group", &mut findings);
+    meta::require_name(
+        object,
+        &wanted,
+        "must be spec.names.plural+\".\"+spec.group",
+        &mut findings,
+    );
     findings.extend(approval::validate(object, None));
     findings.done()
 }
 
 pub(super) fn is_established(crd: &Definition) -> bool {
     let mut conditions = crd.status().conditions().iter();
-    conditions.any(|condition| condition.type_() == "Established" && condition.status() == Some(ConditionStatus::True))
+    conditions.any(|condition| {
+        condition.type_() == "Established" && condition.status() == Some(ConditionStatus::True)
+    })
 }
 
 pub(super) fn validate_update(new: &Value, old: &Value) -> Causes {
@@ -146,14 +167,19 @@ fn label(name: Cursor<'_, String>, findings: &mut Findings) {
 
 fn versions(versions: Cursor<'_, ListOf<Version>>, findings: &mut Findings) {
     for version in versions.items() {
-        version.field(Version::SCHEMA).field(CustomResourceValidation::OPEN_APIV3_SCHEMA).require("", findings);
+        version
+            .field(Version::SCHEMA)
+            .field(CustomResourceValidation::OPEN_APIV3_SCHEMA)
+            .require("", findings);
         label(version.field(Version::NAME), findings);
         let Some(warning) = version.find(Version::DEPRECATION_WARNING) else { continue };
         let why = match warning.text().len() {
             _ if version.deprecated() != Some(true) => "can only be set for deprecated versions",
             0 => "must not be an empty string",
             257.. => "must be <= 256 characters long",
-            _ if warning.text().contains(char::is_control) => "must only contain printable UTF-8 characters",
+            _ if warning.text().contains(char::is_control) => {
+                "must only contain printable UTF-8 characters"
+            }
             _ => continue,
         };
         warning.invalid(why, findings);
@@ -162,19 +188,27 @@ fn versions(versions: Cursor<'_, ListOf<Version>>, findings: &mut Findings) {
         findings.invalid(versions.at, Shown::Omitted, "must contain unique version names");
     }
     if versions.iter().filter(|version| version.storage() == Some(true)).count() != 1 {
-        findings.invalid(versions.at, Shown::Omitted, "must have exactly one version marked as storage version");
+        findings.invalid(
+            versions.at,
+            Shown::Omitted,
+            "must have exactly one version marked as storage version",
+        );
     }
 }
 
 fn resource_names(names: Cursor<'_, Names>, findings: &mut Findings) {
-    let given = |name: Field<Names, String>| Some(names.field(name)).filter(|field| !field.is_blank());
+    let given =
+        |name: Field<Names, String>| Some(names.field(name)).filter(|field| !field.is_blank());
     for name in [Names::PLURAL, Names::SINGULAR].into_iter().filter_map(given) {
         label(name, findings);
     }
     for name in [Names::KIND, Names::LIST_KIND].into_iter().filter_map(given) {
         let faults = names::dns1035_label(&name.text().to_ascii_lowercase()).join(",");
         if !faults.is_empty() {
-            name.invalid(&format!("may have mixed case, but should otherwise match: {faults}"), findings);
+            name.invalid(
+                &format!("may have mixed case, but should otherwise match: {faults}"),
+                findings,
+            );
         }
     }
     if !names.kind().is_empty() && names.kind() == names.list_kind() {
@@ -225,12 +259,17 @@ fn stored_versions(stored: Cursor<'_, ListOf<String>>, spec: &Spec, findings: &m
     }
     let mut unmatched: BTreeSet<&str> = stored.iter().collect();
     for version in spec.versions() {
-        if !unmatched.remove(version.name()) && !stored.is_empty() && version.storage() == Some(true) {
+        if !unmatched.remove(version.name())
+            && !stored.is_empty()
+            && version.storage() == Some(true)
+        {
             stored.invalid(&format!("must have the storage version {}", version.name()), findings);
         }
     }
     let known: BTreeSet<&str> = spec.versions().iter().map(Version::name).collect();
-    for version in stored.items().filter(|version| version.is_set() && !known.contains(version.text())) {
+    for version in
+        stored.items().filter(|version| version.is_set() && !known.contains(version.text()))
+    {
         let name = version.text();
         let why = format!(
             "missing from spec.versions; {name} was previously a storage version, and must remain in spec.versions until a storage migration ensures no data remains persisted in {name} and removes {name} from status.storedVersions"

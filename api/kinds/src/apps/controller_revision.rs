@@ -18,7 +18,9 @@ pub static CONTROLLER_REVISION: Kind = Kind {
     schema: "io.k8s.api.apps.v1.ControllerRevision",
     strategy: Strategy {
         validate: |object| {
-            findings_at(object, ControllerRevision::REVISION, |number, findings| number.non_negative(findings))
+            findings_at(object, ControllerRevision::REVISION, |number, findings| {
+                number.non_negative(findings)
+            })
         },
         validate_create,
         validate_update: |new, old| immutable_fields(new, old, &[ControllerRevision::DATA]),
@@ -43,7 +45,9 @@ fn validate_create(object: &Value) -> Causes {
 
 /// `statefulset.apps/web`
 fn controller(metadata: &ObjectMeta) -> String {
-    let Some(owner) = metadata.owner_references().iter().find(|owner| owner.controller() == Some(true)) else {
+    let Some(owner) =
+        metadata.owner_references().iter().find(|owner| owner.controller() == Some(true))
+    else {
         return "<none>".to_owned();
     };
     let kind = owner.kind().to_lowercase();

@@ -121,16 +121,24 @@ fn prepare_update(new: &mut Value, old: &Value) {
 fn validate(object: &Value) -> Causes {
     findings_at(object, DaemonSet::SPEC, |spec, findings| {
         let template = spec.field(Spec::TEMPLATE);
-        pod_template::validate_selector(spec.field(Spec::SELECTOR), template, "daemonset", findings);
+        pod_template::validate_selector(
+            spec.field(Spec::SELECTOR),
+            template,
+            "daemonset",
+            findings,
+        );
         pod_template::validate_endless(template, "DaemonSet", findings);
         spec.non_negatives(&[Spec::MIN_READY_SECONDS, Spec::REVISION_HISTORY_LIMIT], findings);
         let strategy = spec.field(Spec::UPDATE_STRATEGY);
         match strategy.type_() {
             Some(StrategyType::OnDelete) => {}
-            Some(StrategyType::RollingUpdate) => {
-                validate_rolling_update(strategy.field(DaemonSetUpdateStrategy::ROLLING_UPDATE), findings)
+            Some(StrategyType::RollingUpdate) => validate_rolling_update(
+                strategy.field(DaemonSetUpdateStrategy::ROLLING_UPDATE),
+                findings,
+            ),
+            None => {
+                findings.unsupported(strategy.at, strategy.value, &["RollingUpdate", "OnDelete"])
             }
-            None => findings.unsupported(strategy.at, strategy.value, &["RollingUpdate", "OnDelete"]),
         }
     })
 }
@@ -141,7 +149,8 @@ fn validate_rolling_update(update: Cursor<'_, RollingUpdateDaemonSet>, findings:
     }
     let max_unavailable = update.field(RollingUpdateDaemonSet::MAX_UNAVAILABLE);
     let max_surge = update.field(RollingUpdateDaemonSet::MAX_SURGE);
-    let (unavailable, surge) = (number_or_percent(max_unavailable, findings), number_or_percent(max_surge, findings));
+    let (unavailable, surge) =
+        (number_or_percent(max_unavailable, findings), number_or_percent(max_surge, findings));
     at_most_all(max_unavailable, findings);
     at_most_all(max_surge, findings);
     if unavailable != 0 && surge != 0 {

@@ -8,7 +8,10 @@ use api_types::apps::{
 use api_types::meta::ObjectMeta;
 use api_types::{Enum, View};
 
-use super::{at_most_all, bump_generation_with_annotations, number_or_percent, validate_collisions, validate_counts};
+use super::{
+    at_most_all, bump_generation_with_annotations, number_or_percent, validate_collisions,
+    validate_counts,
+};
 use crate::defaults::Defaults;
 use crate::features::fields::{GatedFields, drop_gated, fields};
 use crate::findings::Findings;
@@ -17,8 +20,10 @@ use crate::pod_template::{self, wide_cells};
 use crate::validation::{Cursor, findings_at};
 use crate::{Causes, Cell, Gate, Kind, Strategy};
 
-const GATED: GatedFields =
-    &[(Gate::DeploymentReplicaSetTerminatingReplicas, &[fields![Deployment::STATUS, Status::TERMINATING_REPLICAS]])];
+const GATED: GatedFields = &[(
+    Gate::DeploymentReplicaSetTerminatingReplicas,
+    &[fields![Deployment::STATUS, Status::TERMINATING_REPLICAS]],
+)];
 
 /// Deployment.
 pub static DEPLOYMENT: Kind = Kind {
@@ -42,7 +47,9 @@ pub static DEPLOYMENT: Kind = Kind {
         },
         prepare_status: |new, old| {
             keep_all_but_status(new, old);
-            Deployment::of_mut(new).metadata_mut().copy_from(Deployment::of(old).metadata(), ObjectMeta::LABELS);
+            Deployment::of_mut(new)
+                .metadata_mut()
+                .copy_from(Deployment::of(old).metadata(), ObjectMeta::LABELS);
         },
         validate,
         validate_update: |new, old| {
@@ -86,12 +93,21 @@ fn validate(object: &Value) -> Causes {
     findings_at(object, Deployment::SPEC, |spec, findings| {
         spec.field(Spec::REPLICAS).non_negative(findings);
         let template = spec.field(Spec::TEMPLATE);
-        if pod_template::validate_selector(spec.field(Spec::SELECTOR), template, "deployment", findings) {
+        if pod_template::validate_selector(
+            spec.field(Spec::SELECTOR),
+            template,
+            "deployment",
+            findings,
+        ) {
             pod_template::validate_endless(template, "ReplicaSet", findings);
         }
         validate_strategy(spec.field(Spec::STRATEGY), findings);
         spec.non_negatives(
-            &[Spec::MIN_READY_SECONDS, Spec::REVISION_HISTORY_LIMIT, Spec::PROGRESS_DEADLINE_SECONDS],
+            &[
+                Spec::MIN_READY_SECONDS,
+                Spec::REVISION_HISTORY_LIMIT,
+                Spec::PROGRESS_DEADLINE_SECONDS,
+            ],
             findings,
         );
         let deadline = spec.field(Spec::PROGRESS_DEADLINE_SECONDS);
@@ -110,7 +126,8 @@ fn validate_strategy(strategy: Cursor<'_, DeploymentStrategy>, findings: &mut Fi
         Some(StrategyType::RollingUpdate) => {
             let max_unavailable = update.field(RollingUpdateDeployment::MAX_UNAVAILABLE);
             let unavailable = number_or_percent(max_unavailable, findings);
-            let surge = number_or_percent(update.field(RollingUpdateDeployment::MAX_SURGE), findings);
+            let surge =
+                number_or_percent(update.field(RollingUpdateDeployment::MAX_SURGE), findings);
             if unavailable == 0 && surge == 0 {
                 max_unavailable.invalid("may not be 0 when `maxSurge` is 0", findings);
             }
@@ -190,7 +207,8 @@ mod tests {
 
     #[test]
     fn findings_are_worded_as_kubernetes_words_them() {
-        let check = |change: fn(&mut Value), expected: &[&str]| assert_eq!(findings(change), expected);
+        let check =
+            |change: fn(&mut Value), expected: &[&str]| assert_eq!(findings(change), expected);
         check(
             |s| s["template"]["metadata"]["labels"] = json!({"app": "b"}),
             &[
@@ -210,24 +228,37 @@ mod tests {
         );
         check(
             |s| s["strategy"] = json!({"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 0}}),
-            &["spec.strategy.rollingUpdate.maxUnavailable: Invalid value: 0: may not be 0 when `maxSurge` is 0"],
+            &[
+                "spec.strategy.rollingUpdate.maxUnavailable: Invalid value: 0: may not be 0 when `maxSurge` is 0",
+            ],
         );
         check(
             |s| s["strategy"] = json!({"rollingUpdate": {"maxUnavailable": "101%"}}),
-            &["spec.strategy.rollingUpdate.maxUnavailable: Invalid value: \"101%\": must not be greater than 100%"],
+            &[
+                "spec.strategy.rollingUpdate.maxUnavailable: Invalid value: \"101%\": must not be greater than 100%",
+            ],
         );
         check(
             |s| s["strategy"] = json!({"type": "Recreate", "rollingUpdate": {"maxSurge": 1}}),
-            &["spec.strategy.rollingUpdate: Forbidden: may not be specified when strategy `type` is 'Recreate'"],
+            &[
+                "spec.strategy.rollingUpdate: Forbidden: may not be specified when strategy `type` is 'Recreate'",
+            ],
         );
         check(
             |s| s["template"]["spec"]["restartPolicy"] = json!("Never"),
-            &["spec.template.spec.restartPolicy: Unsupported value: \"Never\": supported values: \"Always\""],
+            &[
+                "spec.template.spec.restartPolicy: Unsupported value: \"Never\": supported values: \"Always\"",
+            ],
         );
-        check(|s| s["replicas"] = json!(-1), &["spec.replicas: Invalid value: -1: must be greater than or equal to 0"]);
+        check(
+            |s| s["replicas"] = json!(-1),
+            &["spec.replicas: Invalid value: -1: must be greater than or equal to 0"],
+        );
         check(
             |s| s["progressDeadlineSeconds"] = json!(0),
-            &["spec.progressDeadlineSeconds: Invalid value: 0: must be greater than minReadySeconds"],
+            &[
+                "spec.progressDeadlineSeconds: Invalid value: 0: must be greater than minReadySeconds",
+            ],
         );
         check(
             |s| s["template"]["spec"]["containers"][0] = json!({"name": "c"}),
@@ -268,11 +299,21 @@ mod tests {
         let mut object = web();
         object["spec"]["replicas"] = 3.into();
         object["metadata"] = json!({"name": "web", "creationTimestamp": "1970-01-01T00:00:00Z"});
-        object["status"] = json!({"readyReplicas": 2, "updatedReplicas": 3, "availableReplicas": 1});
+        object["status"] =
+            json!({"readyReplicas": 2, "updatedReplicas": 3, "availableReplicas": 1});
         let row = DEPLOYMENT.table_cells(&object, 300_000_000);
         assert_eq!(
             row,
-            [json!("web"), json!("2/3"), json!(3), json!(1), json!("5m"), json!("c"), json!("i"), json!("app=web")]
+            [
+                json!("web"),
+                json!("2/3"),
+                json!(3),
+                json!(1),
+                json!("5m"),
+                json!("c"),
+                json!("i"),
+                json!("app=web")
+            ]
         );
         assert_eq!(DEPLOYMENT.table_columns().count(), row.len());
     }

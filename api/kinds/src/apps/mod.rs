@@ -27,12 +27,20 @@ fn validate_counts<S>(
     // Deployments and StatefulSets have these counts of a ReplicaSet too.
     let common = status.cast::<ReplicaSetStatus>();
     let replicas = common.replicas().unwrap_or(0);
-    for count in below_replicas.iter().map(|name| status.field(*name)).filter(|count| count.integer() > replicas) {
+    for count in below_replicas
+        .iter()
+        .map(|name| status.field(*name))
+        .filter(|count| count.integer() > replicas)
+    {
         findings.invalid(count.at, count.integer(), "cannot be greater than status.replicas");
     }
     let available = common.field(ReplicaSetStatus::AVAILABLE_REPLICAS);
     if available.integer() > common.ready_replicas().unwrap_or(0) {
-        findings.invalid(available.at, available.integer(), &format!("cannot be greater than {ready}"));
+        findings.invalid(
+            available.at,
+            available.integer(),
+            &format!("cannot be greater than {ready}"),
+        );
     }
 }
 
@@ -59,7 +67,8 @@ pub(crate) fn number_or_percent(amount: Cursor<'_, IntOrString>, findings: &mut 
 
 /// A share is no more than the whole.
 pub(crate) fn at_most_all(amount: Cursor<'_, IntOrString>, findings: &mut Findings) {
-    let share = amount.as_str().filter(|t| names::percent(t).is_empty()).and_then(|t| t.strip_suffix('%'));
+    let share =
+        amount.as_str().filter(|t| names::percent(t).is_empty()).and_then(|t| t.strip_suffix('%'));
     if share.and_then(|n| n.parse::<i64>().ok()).is_some_and(|n| n > 100) {
         amount.invalid("must not be greater than 100%", findings);
     }
@@ -70,7 +79,10 @@ fn bump_generation_with_annotations(new: &mut Value, old: &Value) {
     bump_generation(new, old);
     let (after, before) = (Deployment::of(new).metadata(), Deployment::of(old).metadata());
     let are_bare = after.annotations().is_empty() && before.annotations().is_empty();
-    if after.generation() == before.generation() && !are_bare && after.annotations() != before.annotations() {
+    if after.generation() == before.generation()
+        && !are_bare
+        && after.annotations() != before.annotations()
+    {
         set_generation(new, before.generation().unwrap_or(0) + 1);
     }
 }

@@ -11,8 +11,10 @@ use crate::pod_template::{self, wide_cells};
 use crate::validation::findings_at;
 use crate::{Causes, Cell, Gate, Kind, Strategy};
 
-const GATED: GatedFields =
-    &[(Gate::DeploymentReplicaSetTerminatingReplicas, &[fields![ReplicaSet::STATUS, Status::TERMINATING_REPLICAS]])];
+const GATED: GatedFields = &[(
+    Gate::DeploymentReplicaSetTerminatingReplicas,
+    &[fields![ReplicaSet::STATUS, Status::TERMINATING_REPLICAS]],
+)];
 
 /// ReplicaSet.
 pub static REPLICA_SET: Kind = Kind {
@@ -51,7 +53,9 @@ pub static REPLICA_SET: Kind = Kind {
     },
     columns: COLUMNS,
     cells,
-    selectable: &[("status.replicas", |o| ReplicaSet::of(o).status().replicas().unwrap_or(0).to_string())],
+    selectable: &[("status.replicas", |o| {
+        ReplicaSet::of(o).status().replicas().unwrap_or(0).to_string()
+    })],
     ..Kind::BASE
 };
 
@@ -77,7 +81,8 @@ pub(crate) fn validate_status(new: &Value, _: &Value) -> Causes {
             Status::OBSERVED_GENERATION,
             Status::TERMINATING_REPLICAS,
         ];
-        let below = [Status::FULLY_LABELED_REPLICAS, Status::READY_REPLICAS, Status::AVAILABLE_REPLICAS];
+        let below =
+            [Status::FULLY_LABELED_REPLICAS, Status::READY_REPLICAS, Status::AVAILABLE_REPLICAS];
         validate_counts(status, &counts, &below, "readyReplicas", findings);
     })
 }
@@ -86,7 +91,12 @@ fn validate(object: &Value) -> Causes {
     findings_at(object, ReplicaSet::SPEC, |spec, findings| {
         spec.non_negatives(&[Spec::REPLICAS, Spec::MIN_READY_SECONDS], findings);
         let template = spec.field(Spec::TEMPLATE);
-        if pod_template::validate_selector(spec.field(Spec::SELECTOR), template, "deployment", findings) {
+        if pod_template::validate_selector(
+            spec.field(Spec::SELECTOR),
+            template,
+            "deployment",
+            findings,
+        ) {
             pod_template::validate_endless(template, "ReplicaSet", findings);
         }
     })

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use api_json::Value;
 use api_types::apps::{
-    PodManagementPolicyType, RollingUpdateStatefulSetStrategy as RollingUpdate, StatefulSet, StatefulSetOrdinals,
-    StatefulSetPersistentVolumeClaimRetentionPolicy as Retention, StatefulSetSpec as Spec, StatefulSetStatus as Status,
-    StatefulSetUpdateStrategy, StatefulSetUpdateStrategyType as StrategyType,
+    PodManagementPolicyType, RollingUpdateStatefulSetStrategy as RollingUpdate, StatefulSet,
+    StatefulSetOrdinals, StatefulSetPersistentVolumeClaimRetentionPolicy as Retention,
+    StatefulSetSpec as Spec, StatefulSetStatus as Status, StatefulSetUpdateStrategy,
+    StatefulSetUpdateStrategyType as StrategyType,
 };
 use api_types::core::{PersistentVolumeClaim, PodSpec, PodTemplateSpec, Volume};
 use api_types::{ListOf, View, typed};
@@ -40,7 +41,8 @@ pub static STATEFUL_SET: Kind = Kind {
         },
         prepare_create: |object| {
             set_generation(object, 1);
-            StatefulSet::of_mut(object).set_status(typed!(Status { replicas: 0, available_replicas: 0 }));
+            StatefulSet::of_mut(object)
+                .set_status(typed!(Status { replicas: 0, available_replicas: 0 }));
         },
         validate,
         validate_create,
@@ -78,7 +80,10 @@ fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
     }
     let limit = spec.field(Spec::REVISION_HISTORY_LIMIT);
     if limit.integer() < 0 {
-        warnings.at(limit.at, "a negative value retains all historical revisions; a value >= 0 is recommended");
+        warnings.at(
+            limit.at,
+            "a negative value retains all historical revisions; a value >= 0 is recommended",
+        );
     }
     let mut found = pod_template::warnings(new, old);
     found.extend(warnings.done());
@@ -126,7 +131,12 @@ fn validate(object: &Value) -> Causes {
         spec.non_negatives(&[Spec::REPLICAS, Spec::MIN_READY_SECONDS], findings);
         spec.field(Spec::ORDINALS).field(StatefulSetOrdinals::START).non_negative(findings);
         let template = spec.field(Spec::TEMPLATE);
-        if pod_template::validate_selector(spec.field(Spec::SELECTOR), template, "statefulset", findings) {
+        if pod_template::validate_selector(
+            spec.field(Spec::SELECTOR),
+            template,
+            "statefulset",
+            findings,
+        ) {
             pod_template::validate(Cursor::new(with_claims(&spec).json(), template.at), findings);
         }
         pod_template::validate_restarts(template, "StatefulSet", findings);
@@ -157,13 +167,17 @@ fn validate_strategy(strategy: Cursor<'_, StatefulSetUpdateStrategy>, findings: 
                 at_most_all(most, findings);
             }
         }
-        None if strategy.field(StatefulSetUpdateStrategy::TYPE).is_blank() => findings.required(strategy.at, ""),
+        None if strategy.field(StatefulSetUpdateStrategy::TYPE).is_blank() => {
+            findings.required(strategy.at, "")
+        }
         None => strategy.invalid(STRATEGIES, findings),
     }
 }
 
 fn validate_gated(new: &Value, old: Option<&Value>, gates: &FeatureGates) -> Causes {
-    let recreates = |set: &Value| StatefulSet::of(set).spec().update_strategy().type_() == Some(StrategyType::Recreate);
+    let recreates = |set: &Value| {
+        StatefulSet::of(set).spec().update_strategy().type_() == Some(StrategyType::Recreate)
+    };
     findings_at(new, StatefulSet::SPEC, |spec, findings| {
         findings.extend(pod_template::validate_gated(new, old, gates));
         if !recreates(new) {
@@ -187,8 +201,10 @@ fn with_claims(spec: &Spec) -> PodTemplateSpec {
     if spec.volume_claim_templates().is_empty() {
         return template;
     }
-    let claimed: BTreeSet<&str> = spec.volume_claim_templates().iter().map(|claim| claim.metadata().name()).collect();
-    let volume = |name: &&str| typed!(Volume { name, persistent_volume_claim: { claim_name: name } });
+    let claimed: BTreeSet<&str> =
+        spec.volume_claim_templates().iter().map(|claim| claim.metadata().name()).collect();
+    let volume =
+        |name: &&str| typed!(Volume { name, persistent_volume_claim: { claim_name: name } });
     let mut volumes: ListOf<Volume> = claimed.iter().map(volume).collect();
     volumes.extend(pod.volumes().iter().filter(|volume| !claimed.contains(volume.name())));
     *pod.volumes_mut() = volumes;
@@ -216,8 +232,12 @@ fn validate_status(new: &Value, old: &Value) -> Causes {
             Status::OBSERVED_GENERATION,
             Status::COLLISION_COUNT,
         ];
-        let below =
-            [Status::READY_REPLICAS, Status::CURRENT_REPLICAS, Status::UPDATED_REPLICAS, Status::AVAILABLE_REPLICAS];
+        let below = [
+            Status::READY_REPLICAS,
+            Status::CURRENT_REPLICAS,
+            Status::UPDATED_REPLICAS,
+            Status::AVAILABLE_REPLICAS,
+        ];
         validate_counts(status, &counts, &below, "status.readyReplicas", findings);
         let collisions = StatefulSet::of(old).status().collision_count();
         validate_collisions(status.field(Status::COLLISION_COUNT), collisions, findings);
@@ -227,7 +247,11 @@ fn validate_status(new: &Value, old: &Value) -> Causes {
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let set = StatefulSet::of(object);
     let [containers, images] = container_cells(set.spec().template());
-    let ready = format!("{}/{}", set.status().ready_replicas().unwrap_or(0), set.spec().replicas().unwrap_or(0));
+    let ready = format!(
+        "{}/{}",
+        set.status().ready_replicas().unwrap_or(0),
+        set.spec().replicas().unwrap_or(0)
+    );
     vec![ready.into(), age(object, now_us), containers, images]
 }
 
@@ -270,13 +294,18 @@ mod tests {
             let mut object = database();
             change(&mut object["spec"]);
             set_defaults(&mut object);
-            let found: Vec<String> =
-                [validate(&object), validate_create(&object)].concat().iter().map(ToString::to_string).collect();
+            let found: Vec<String> = [validate(&object), validate_create(&object)]
+                .concat()
+                .iter()
+                .map(ToString::to_string)
+                .collect();
             assert_eq!(found, expected);
         };
         check(
             |s| s["podManagementPolicy"] = json!("x"),
-            &["spec.podManagementPolicy: Invalid value: \"x\": must be 'OrderedReady' or 'Parallel'"],
+            &[
+                "spec.podManagementPolicy: Invalid value: \"x\": must be 'OrderedReady' or 'Parallel'",
+            ],
         );
         check(
             |s| s["volumeClaimTemplates"][0]["spec"]["resources"] = json!({}),
@@ -284,7 +313,9 @@ mod tests {
         );
         check(
             |s| s["updateStrategy"] = json!({"type": "OnDelete", "rollingUpdate": {}}),
-            &["spec.updateStrategy.rollingUpdate: Invalid value: {}: only allowed for updateStrategy 'RollingUpdate'"],
+            &[
+                "spec.updateStrategy.rollingUpdate: Invalid value: {}: only allowed for updateStrategy 'RollingUpdate'",
+            ],
         );
     }
 
@@ -294,7 +325,10 @@ mod tests {
         new["spec"]["serviceName"] = json!("other");
         new["spec"]["replicas"] = json!(5);
         let found = validate_update(&new, &database());
-        assert_eq!(found[0].to_string(), "spec.serviceName: Invalid value: \"other\": field is immutable");
+        assert_eq!(
+            found[0].to_string(),
+            "spec.serviceName: Invalid value: \"other\": field is immutable"
+        );
         assert_eq!(found.len(), 1);
     }
 }

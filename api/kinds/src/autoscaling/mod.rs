@@ -7,8 +7,8 @@ use api_json::Value;
 use api_types::autoscaling::{
     HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscaler as Autoscaler,
     HorizontalPodAutoscalerBehavior as Behavior, HorizontalPodAutoscalerSpec as Spec,
-    HorizontalPodAutoscalerStatus as Status, MetricSpec, MetricStatus, MetricTarget, ResourceMetricSource,
-    ResourceMetricStatus,
+    HorizontalPodAutoscalerStatus as Status, MetricSpec, MetricStatus, MetricTarget,
+    ResourceMetricSource, ResourceMetricStatus,
 };
 use api_types::{Amount, Assign, Field, View, typed};
 
@@ -33,7 +33,8 @@ pub static HORIZONTAL_POD_AUTOSCALER: Kind = Kind {
         gate_of_generation: Some(Gate::HPAGeneration),
         prepare_create: |object| {
             set_generation(object, 1);
-            Autoscaler::of_mut(object).set_status(typed!(Status { desired_replicas: 0, current_metrics: null }));
+            Autoscaler::of_mut(object)
+                .set_status(typed!(Status { desired_replicas: 0, current_metrics: null }));
         },
         validate: validate::spec,
         validate_gated: validate::scale_to_zero,
@@ -89,7 +90,8 @@ fn set_defaults(object: &mut Value) {
         canonicalize_amounts(metric.json_mut(), ResourceMetricSource::TARGET.name());
     }
     let Some(behavior) = spec.get_mut(Spec::BEHAVIOR) else { return };
-    let policy = |kind: &str, value: i64| typed!(HPAScalingPolicy { type: kind, value, period_seconds: 15 });
+    let policy =
+        |kind: &str, value: i64| typed!(HPAScalingPolicy { type: kind, value, period_seconds: 15 });
     let up = behavior.scale_up_mut();
     up.set_default(HPAScalingRules::SELECT_POLICY, "Max");
     up.set_default(HPAScalingRules::STABILIZATION_WINDOW_SECONDS, 0);
@@ -105,7 +107,10 @@ fn set_defaults(object: &mut Value) {
 /// `part` is the `target` of a metric, or the `current` of its status: they have the same amounts.
 fn canonicalize_amounts(metric: &mut Value, part: &str) {
     for (_, source) in SOURCES {
-        let Some(amounts) = metric.get_mut(source.name()).and_then(|source| source.get_mut(part)) else { continue };
+        let Some(amounts) = metric.get_mut(source.name()).and_then(|source| source.get_mut(part))
+        else {
+            continue;
+        };
         for name in [MetricTarget::VALUE, MetricTarget::AVERAGE_VALUE] {
             canonicalize(MetricTarget::of_mut(amounts).get_mut(name));
         }
@@ -116,8 +121,9 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let autoscaler = Autoscaler::of(object);
     let (spec, status) = (autoscaler.spec(), autoscaler.status());
     let least = spec.min_replicas().map_or_else(|| "<unset>".to_owned(), |n| n.to_string());
-    let cell =
-        |(index, metric)| metric_cell(metric, status.current_metrics().get(index).unwrap_or(MetricStatus::absent()));
+    let cell = |(index, metric)| {
+        metric_cell(metric, status.current_metrics().get(index).unwrap_or(MetricStatus::absent()))
+    };
     let shown: Vec<String> = spec.metrics().iter().enumerate().take(2).map(cell).collect();
     let targets = match spec.metrics().len() {
         0 => "<none>".to_owned(),
@@ -145,7 +151,11 @@ fn metric_cell(metric: &MetricSpec, status: &MetricStatus) -> String {
         "External" => (None, metric.external().target(), status.external().current()),
         "Object" => (None, metric.object().target(), status.object().current()),
         "Pods" => (None, metric.pods().target(), status.pods().current()),
-        "Resource" => (Some(metric.resource().name()), metric.resource().target(), status.resource().current()),
+        "Resource" => (
+            Some(metric.resource().name()),
+            metric.resource().target(),
+            status.resource().current(),
+        ),
         _ => return "<unknown type>".to_owned(),
     };
     let unknown = || "<unknown>".to_owned();
@@ -153,10 +163,16 @@ fn metric_cell(metric: &MetricSpec, status: &MetricStatus) -> String {
     if let Some(name) = resource.filter(|_| !average) {
         let share = |percent: i64| format!("{percent}%");
         let wanted = target.average_utilization().map_or_else(|| "<auto>".to_owned(), share);
-        return format!("{name}: {}/{wanted}", now.average_utilization().map_or_else(unknown, share));
+        return format!(
+            "{name}: {}/{wanted}",
+            now.average_utilization().map_or_else(unknown, share)
+        );
     }
-    let (now, wanted) =
-        if average { (now.average_value(), target.average_value()) } else { (now.value(), target.value()) };
+    let (now, wanted) = if average {
+        (now.average_value(), target.average_value())
+    } else {
+        (now.value(), target.value())
+    };
     let shown = |amount: &Amount| amount.quantity().map(|quantity| quantity.to_string());
     let (now, wanted) = (shown(now).unwrap_or_else(unknown), shown(wanted).unwrap_or_default());
     match (resource, metric.type_()) {
@@ -182,7 +198,8 @@ mod tests {
             cells(&object, 0)[..4],
             [json!("Deployment/web"), json!("cpu: <unknown>/80%"), json!("1"), json!(5)]
         );
-        object["spec"]["scaleTargetRef"] = json!({"apiVersion": "v1", "kind": "ReplicationController", "name": "web"});
+        object["spec"]["scaleTargetRef"] =
+            json!({"apiVersion": "v1", "kind": "ReplicationController", "name": "web"});
         assert_eq!(validate::spec(&object), [], "the one kind of the core group that scales");
         object["spec"]["maxReplicas"] = json!(0);
         let found: Vec<String> = validate::spec(&object).iter().map(ToString::to_string).collect();

@@ -5,11 +5,14 @@ use std::collections::BTreeMap;
 
 use api_json::{Map, Value};
 use api_types::autoscaling::{
-    ContainerResourceMetricSource, HorizontalPodAutoscaler as Autoscaler, HorizontalPodAutoscalerBehavior as Behavior,
-    HorizontalPodAutoscalerSpec as Spec, HorizontalPodAutoscalerStatus as Status, MetricIdentifier, MetricSpec,
-    MetricStatus, MetricTarget, ObjectMetricSource, PodsMetricSource, ResourceMetricSource, ResourceMetricStatus,
+    ContainerResourceMetricSource, HorizontalPodAutoscaler as Autoscaler,
+    HorizontalPodAutoscalerBehavior as Behavior, HorizontalPodAutoscalerSpec as Spec,
+    HorizontalPodAutoscalerStatus as Status, MetricIdentifier, MetricSpec, MetricStatus,
+    MetricTarget, ObjectMetricSource, PodsMetricSource, ResourceMetricSource, ResourceMetricStatus,
 };
-use api_types::autoscaling_v1::{HorizontalPodAutoscalerSpec as V1Spec, HorizontalPodAutoscalerStatus as V1Status};
+use api_types::autoscaling_v1::{
+    HorizontalPodAutoscalerSpec as V1Spec, HorizontalPodAutoscalerStatus as V1Status,
+};
 use api_types::meta::ObjectMeta;
 use api_types::{Field, ListOf, MapOf, View, typed};
 
@@ -64,14 +67,18 @@ const SOURCES: &[(Field<MetricSpec, Value>, &[Part])] = &[
             (AVERAGE_VALUE.0, "averageValue"),
         ],
     ),
-    (MetricSpec::EXTERNAL.untyped(), &[METRIC_NAME, (SELECTOR.0, "metricSelector"), VALUE, AVERAGE_VALUE]),
+    (
+        MetricSpec::EXTERNAL.untyped(),
+        &[METRIC_NAME, (SELECTOR.0, "metricSelector"), VALUE, AVERAGE_VALUE],
+    ),
 ];
 
 const NAME: Part = (Place::Source(ResourceMetricSource::NAME.name()), "name");
 const METRIC_NAME: Part = (Place::Metric(MetricIdentifier::NAME.name()), "metricName");
 const SELECTOR: Part = (Place::Metric(MetricIdentifier::SELECTOR.name()), "selector");
 const VALUE: Part = (Place::Amount(MetricTarget::VALUE.name()), "*Value");
-const AVERAGE_UTILIZATION: Part = (Place::Amount(MetricTarget::AVERAGE_UTILIZATION.name()), "*AverageUtilization");
+const AVERAGE_UTILIZATION: Part =
+    (Place::Amount(MetricTarget::AVERAGE_UTILIZATION.name()), "*AverageUtilization");
 const AVERAGE_VALUE: Part = (Place::Amount(MetricTarget::AVERAGE_VALUE.name()), "*AverageValue");
 
 /// The words that `*` stands for.
@@ -115,11 +122,19 @@ impl Version for V1 {
         let annotations = take_annotations(autoscaler);
         let annotated = |name: &str| api_json::from_str::<Value>(annotations.get(name)?).ok();
         let metrics_in = |name: &str, word: &str| -> Option<Value> {
-            Some(annotated(name)?.as_array()?.iter().map(|metric| to_v2(MetricSpec::of(metric), word)).collect())
+            Some(
+                annotated(name)?
+                    .as_array()?
+                    .iter()
+                    .map(|metric| to_v2(MetricSpec::of(metric), word))
+                    .collect(),
+            )
         };
         let spec = autoscaler.spec_mut();
-        let mut metrics = ListOf::<MetricSpec>::from_json(metrics_in(METRICS, TARGET).unwrap_or_default());
-        let share = V1Spec::of_mut(spec.json_mut()).remove(V1Spec::TARGET_CPU_UTILIZATION_PERCENTAGE);
+        let mut metrics =
+            ListOf::<MetricSpec>::from_json(metrics_in(METRICS, TARGET).unwrap_or_default());
+        let share =
+            V1Spec::of_mut(spec.json_mut()).remove(V1Spec::TARGET_CPU_UTILIZATION_PERCENTAGE);
         metrics.extend(share.and_then(|share| share.as_i64()).map(cpu_metric));
         // A default in a conversion, as in Kubernetes: it decides what an apply in the other version removes.
         if metrics.is_empty() {
@@ -130,10 +145,13 @@ impl Version for V1 {
             spec.set_behavior(Behavior::from_json(renamed(behavior, char::to_ascii_lowercase)));
         }
         let Some(status) = autoscaler.get_mut(Autoscaler::STATUS) else { return };
-        let share = V1Status::of_mut(status.json_mut()).remove(V1Status::CURRENT_CPU_UTILIZATION_PERCENTAGE);
+        let share = V1Status::of_mut(status.json_mut())
+            .remove(V1Status::CURRENT_CPU_UTILIZATION_PERCENTAGE);
         match metrics_in(CURRENT_METRICS, CURRENT) {
             Some(current) => status.set_current_metrics(ListOf::<MetricStatus>::from_json(current)),
-            None => status.set_current_metrics(share.and_then(|share| share.as_i64()).map(|share| [cpu_status(share)])),
+            None => status.set_current_metrics(
+                share.and_then(|share| share.as_i64()).map(|share| [cpu_status(share)]),
+            ),
         }
         if let Some(conditions) = annotated(CONDITIONS).filter(Value::is_array) {
             *status.conditions_mut() = ListOf::from_json(conditions);
@@ -145,9 +163,11 @@ impl Version for V1 {
         set_version(autoscaler, "autoscaling/v1");
         take_annotations(autoscaler);
         let mut annotations = Vec::new();
-        let mut annotate = |name: &'static str, value: Value| annotations.push((name, value.to_string()));
+        let mut annotate =
+            |name: &'static str, value: Value| annotations.push((name, value.to_string()));
         if let Some(spec) = autoscaler.get_mut(Autoscaler::SPEC) {
-            let metrics = ListOf::<MetricSpec>::from_json(spec.remove(Spec::METRICS).unwrap_or_default());
+            let metrics =
+                ListOf::<MetricSpec>::from_json(spec.remove(Spec::METRICS).unwrap_or_default());
             if let Some(share) = metrics.iter().find_map(target_share_of_cpu) {
                 V1Spec::of_mut(spec.json_mut()).set_target_cpu_utilization_percentage(share);
             }
@@ -161,7 +181,9 @@ impl Version for V1 {
             }
         }
         if let Some(status) = autoscaler.get_mut(Autoscaler::STATUS) {
-            let current = ListOf::<MetricStatus>::from_json(status.remove(Status::CURRENT_METRICS).unwrap_or_default());
+            let current = ListOf::<MetricStatus>::from_json(
+                status.remove(Status::CURRENT_METRICS).unwrap_or_default(),
+            );
             if let Some(share) = current.iter().rev().find_map(current_share_of_cpu) {
                 V1Status::of_mut(status.json_mut()).set_current_cpu_utilization_percentage(share);
             }
@@ -169,7 +191,10 @@ impl Version for V1 {
             if !current.is_empty() {
                 annotate(
                     CURRENT_METRICS,
-                    current.iter().map(|metric| from_v2(MetricSpec::of(metric.json()), CURRENT)).collect(),
+                    current
+                        .iter()
+                        .map(|metric| from_v2(MetricSpec::of(metric.json()), CURRENT))
+                        .collect(),
                 );
             }
             let has_conditions = !status.conditions().is_empty();
@@ -177,7 +202,9 @@ impl Version for V1 {
                 annotate(CONDITIONS, in_go_order(&conditions));
             }
         }
-        if let Some(metadata) = autoscaler.get_mut(Autoscaler::METADATA).filter(|_| !annotations.is_empty()) {
+        if let Some(metadata) =
+            autoscaler.get_mut(Autoscaler::METADATA).filter(|_| !annotations.is_empty())
+        {
             metadata.annotations_mut().extend(annotations);
         }
     }
@@ -193,7 +220,10 @@ fn set_version(autoscaler: &mut Autoscaler, api_version: &str) {
 pub(super) fn take_annotations(autoscaler: &mut Autoscaler) -> MapOf<String> {
     let Some(metadata) = autoscaler.get_mut(Autoscaler::METADATA) else { return MapOf::default() };
     let Some(all) = metadata.get_mut(ObjectMeta::ANNOTATIONS) else { return MapOf::default() };
-    let taken: Map = ANNOTATIONS.iter().filter_map(|name| Some(((*name).to_owned(), all.remove(name)?))).collect();
+    let taken: Map = ANNOTATIONS
+        .iter()
+        .filter_map(|name| Some(((*name).to_owned(), all.remove(name)?)))
+        .collect();
     if all.is_empty() && !taken.is_empty() {
         metadata.remove(ObjectMeta::ANNOTATIONS);
     }
@@ -233,20 +263,27 @@ fn from_v2(metric: &MetricSpec, word: &str) -> Value {
 fn to_v2(metric: &MetricSpec, word: &str) -> Value {
     convert(metric, |kind, from, source, parts| {
         for (place, name) in parts {
-            let Some(value) = from.get(name.replace('*', word)).filter(|value| !value.is_null()) else { continue };
+            let Some(value) = from.get(name.replace('*', word)).filter(|value| !value.is_null())
+            else {
+                continue;
+            };
             match place.names(word) {
                 (Some(holder), field) => source[holder][field] = value.clone(),
                 (None, field) => source[field] = value.clone(),
             }
         }
         // A zero beside another amount stands for none.
-        if let Some((Value::Object(amounts), name)) = source.get_mut(word).zip(always_written(kind, word)) {
+        if let Some((Value::Object(amounts), name)) =
+            source.get_mut(word).zip(always_written(kind, word))
+        {
             let is_zero = |amount: &Value| *amount == "0" || *amount == 0;
             if amounts.get(name).is_some_and(is_zero) && !amounts.values().all(is_zero) {
                 amounts.remove(name);
             }
         }
-        if let Some(target) = ResourceMetricSource::of_mut(source).get_mut(ResourceMetricSource::TARGET) {
+        if let Some(target) =
+            ResourceMetricSource::of_mut(source).get_mut(ResourceMetricSource::TARGET)
+        {
             type_of_target(target);
         }
     })
@@ -266,7 +303,9 @@ fn type_of_target(target: &mut MetricTarget) {
 fn always_written(source: &str, word: &str) -> Option<&'static str> {
     match (source, word == CURRENT) {
         ("object", _) | ("external", true) => Some(MetricTarget::VALUE.name()),
-        ("pods", _) | ("resource" | "containerResource", true) => Some(MetricTarget::AVERAGE_VALUE.name()),
+        ("pods", _) | ("resource" | "containerResource", true) => {
+            Some(MetricTarget::AVERAGE_VALUE.name())
+        }
         _ => None,
     }
 }
@@ -295,7 +334,9 @@ fn in_go_order(value: &Value) -> Value {
         return value.clone();
     };
     let keys = fields.iter().copied().filter(|key| *is_whole || map.contains_key(key));
-    let field = |key: &str| if key == "matchLabels" { sorted(&value[key]) } else { in_go_order(&value[key]) };
+    let field = |key: &str| {
+        if key == "matchLabels" { sorted(&value[key]) } else { in_go_order(&value[key]) }
+    };
     keys.map(|key| (key.to_owned(), field(key))).collect::<Map>().into()
 }
 
@@ -384,7 +425,8 @@ mod tests {
     #[test]
     fn what_v1_has_no_fields_for_is_kept_in_annotations() {
         let selector = json!({"matchLabels": {"a": "b"}});
-        let described = json!({"kind": "Ingress", "name": "i", "apiVersion": "networking.k8s.io/v1"});
+        let described =
+            json!({"kind": "Ingress", "name": "i", "apiVersion": "networking.k8s.io/v1"});
         let average = json!({"type": "AverageValue", "averageValue": "1k"});
         let v2 = json!({
             "metadata": {"name": "a", "annotations": {"mine": "x"}},
@@ -410,7 +452,10 @@ mod tests {
         let annotations = &v1["metadata"]["annotations"];
         assert_eq!(annotations["mine"], "x");
         let metrics: Value = api_json::from_str(text(annotations, METRICS)).unwrap();
-        assert_eq!(metrics[0], json!({"type": "Resource", "resource": {"name": "memory", "targetAverageValue": "1k"}}));
+        assert_eq!(
+            metrics[0],
+            json!({"type": "Resource", "resource": {"name": "memory", "targetAverageValue": "1k"}})
+        );
         assert_eq!(
             metrics[3],
             json!({"type": "Object", "object": {"target": described, "metricName": "o", "targetValue": "2"}})

@@ -6,8 +6,8 @@ use api_types::autoscaling::{
     ContainerResourceMetricSource as ContainerSource, CrossVersionObjectReference as Reference,
     HPAScalingPolicy as Policy, HPAScalingRules as Rules, HorizontalPodAutoscaler as Autoscaler,
     HorizontalPodAutoscalerBehavior as Behavior, HorizontalPodAutoscalerCondition as Condition,
-    HorizontalPodAutoscalerSpec as Spec, HorizontalPodAutoscalerStatus as Status, MetricIdentifier, MetricSpec,
-    MetricTarget, ObjectMetricSource,
+    HorizontalPodAutoscalerSpec as Spec, HorizontalPodAutoscalerStatus as Status, MetricIdentifier,
+    MetricSpec, MetricTarget, ObjectMetricSource,
 };
 
 use super::SOURCES;
@@ -32,18 +32,27 @@ pub(super) fn spec(object: &Value) -> Causes {
         }
         most.within(0.., "must be greater than or equal to 1", findings);
         if most.integer() < least.integer() {
-            findings.invalid(most.at, most.integer(), "must be greater than or equal to `minReplicas`");
+            findings.invalid(
+                most.at,
+                most.integer(),
+                "must be greater than or equal to `minReplicas`",
+            );
         }
         let target = spec.field(Spec::SCALE_TARGET_REF);
         reference(target, target.kind() != "ReplicationController", findings);
         let metrics = spec.field(Spec::METRICS);
         metrics.items().for_each(|one| metric(one, findings));
-        if least.integer() == 0 && !metrics.iter().any(|metric| matches!(metric.type_(), "Object" | "External")) {
+        if least.integer() == 0
+            && !metrics.iter().any(|metric| matches!(metric.type_(), "Object" | "External"))
+        {
             let message = "must specify at least one Object or External metric to support scaling to zero replicas";
             findings.forbidden(metrics.at, message);
         }
         let behavior = spec.field(Spec::BEHAVIOR);
-        for rules in [Behavior::SCALE_UP, Behavior::SCALE_DOWN].into_iter().filter_map(|name| behavior.find(name)) {
+        for rules in [Behavior::SCALE_UP, Behavior::SCALE_DOWN]
+            .into_iter()
+            .filter_map(|name| behavior.find(name))
+        {
             scaling_rules(rules, findings);
         }
     })
@@ -73,17 +82,27 @@ fn reference(reference: Cursor<'_, Reference>, needs_group: bool, findings: &mut
 fn scaling_rules(rules: Cursor<'_, Rules>, findings: &mut Findings) {
     let window = rules.field(Rules::STABILIZATION_WINDOW_SECONDS);
     window.within(0.., "must be greater than or equal to zero", findings);
-    window.within(..=WINDOW_MAX_S, &format!("must be less than or equal to {WINDOW_MAX_S}"), findings);
+    window.within(
+        ..=WINDOW_MAX_S,
+        &format!("must be less than or equal to {WINDOW_MAX_S}"),
+        findings,
+    );
     rules.field(Rules::SELECT_POLICY).one_of(&["Disabled", "Max", "Min"], findings);
     let policies = rules.field(Rules::POLICIES);
     policies.require("must specify at least one Policy", findings);
     for policy in policies.items() {
         policy.field(Policy::TYPE).supported(&["Percent", "Pods"], findings);
         let period = policy.field(Policy::PERIOD_SECONDS);
-        for number in [policy.field(Policy::VALUE), period].into_iter().filter(|number| number.integer() <= 0) {
+        for number in
+            [policy.field(Policy::VALUE), period].into_iter().filter(|number| number.integer() <= 0)
+        {
             findings.invalid(number.at, number.integer(), "must be greater than zero");
         }
-        period.within(..=PERIOD_MAX_S, &format!("must be less than or equal to {PERIOD_MAX_S}"), findings);
+        period.within(
+            ..=PERIOD_MAX_S,
+            &format!("must be less than or equal to {PERIOD_MAX_S}"),
+            findings,
+        );
     }
     let tolerance = rules.field(Rules::TOLERANCE);
     if tolerance.quantity().is_some_and(|tolerance| tolerance.sign().is_lt()) {
@@ -96,12 +115,16 @@ fn metric(metric: Cursor<'_, MetricSpec>, findings: &mut Findings) {
     kind.require("must specify a metric source type", findings);
     kind.supported(&SOURCES.map(|(kind, _)| kind), findings);
     let given: Vec<_> = SOURCES.into_iter().filter(|(_, source)| metric.has(*source)).collect();
-    if let Some((name, first)) = SOURCE_ORDER.iter().find_map(|name| given.iter().find(|(given, _)| given == name)) {
+    if let Some((name, first)) =
+        SOURCE_ORDER.iter().find_map(|name| given.iter().find(|(given, _)| given == name))
+    {
         source(name, metric.field(*first), findings);
     }
     for (name, source) in SOURCES {
         if name == kind.text() {
-            metric.field(source).require("must populate information for the given metric source", findings);
+            metric
+                .field(source)
+                .require("must populate information for the given metric source", findings);
         } else if given.len() > 1 {
             metric.field(source).forbid("must populate the given metric source only", findings);
         }
@@ -112,10 +135,12 @@ fn source(kind: &str, source: Cursor<'_, Value>, findings: &mut Findings) {
     // Between them these two have the fields of all sources.
     let (named, resource) = (source.cast::<ObjectMetricSource>(), source.cast::<ContainerSource>());
     let target = named.field(ObjectMetricSource::TARGET);
-    let (value, average) = (target.field(MetricTarget::VALUE), target.field(MetricTarget::AVERAGE_VALUE));
+    let (value, average) =
+        (target.field(MetricTarget::VALUE), target.field(MetricTarget::AVERAGE_VALUE));
     metric_target(target, findings);
     if kind.ends_with("Resource") {
-        let (name, container) = (resource.field(ContainerSource::NAME), resource.field(ContainerSource::CONTAINER));
+        let (name, container) =
+            (resource.field(ContainerSource::NAME), resource.field(ContainerSource::CONTAINER));
         let is_named = name.require("must specify a resource name", findings);
         if kind == "ContainerResource" {
             if is_named {
@@ -126,9 +151,11 @@ fn source(kind: &str, source: Cursor<'_, Value>, findings: &mut Findings) {
         }
         let share = target.field(MetricTarget::AVERAGE_UTILIZATION);
         if share.is_set() {
-            average.forbid("may not set both a target raw value and a target utilization", findings);
+            average
+                .forbid("may not set both a target raw value and a target utilization", findings);
         } else if !average.is_set() {
-            findings.required(share.at, "must set either a target raw value or a target utilization");
+            findings
+                .required(share.at, "must set either a target raw value or a target utilization");
         }
         return;
     }
@@ -139,14 +166,20 @@ fn source(kind: &str, source: Cursor<'_, Value>, findings: &mut Findings) {
         reference(named.field(ObjectMetricSource::DESCRIBED_OBJECT), false, findings);
     }
     match (kind, value.is_set(), average.is_set()) {
-        ("Pods", _, false) => findings.required(average.at, "must specify a positive target averageValue"),
-        ("Object", false, false) => findings.required(average.at, "must set either a target value or averageValue"),
+        ("Pods", _, false) => {
+            findings.required(average.at, "must specify a positive target averageValue")
+        }
+        ("Object", false, false) => {
+            findings.required(average.at, "must set either a target value or averageValue")
+        }
         ("External", false, false) => {
-            findings.required(average.at, "must set either a target value for metric or a per-pod target");
+            findings.required(
+                average.at,
+                "must set either a target value for metric or a per-pod target",
+            );
         }
-        ("External", true, true) => {
-            value.forbid("may not set both a target value for metric and a per-pod target", findings)
-        }
+        ("External", true, true) => value
+            .forbid("may not set both a target value for metric and a per-pod target", findings),
         _ => {}
     }
 }
@@ -155,7 +188,11 @@ fn metric_target(target: Cursor<'_, MetricTarget>, findings: &mut Findings) {
     let kind = target.field(MetricTarget::TYPE);
     kind.require("must specify a metric target type", findings);
     if !matches!(kind.text(), "Utilization" | "Value" | "AverageValue") {
-        findings.invalid(kind.at, kind.text(), "must be either Utilization, Value, or AverageValue");
+        findings.invalid(
+            kind.at,
+            kind.text(),
+            "must be either Utilization, Value, or AverageValue",
+        );
     }
     for amount in [target.field(MetricTarget::VALUE), target.field(MetricTarget::AVERAGE_VALUE)] {
         if amount.quantity().is_some_and(|amount| !amount.sign().is_gt()) {

@@ -80,11 +80,16 @@ fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
     }
     let spec = Cursor::top(new, CronJob::SPEC);
     if pod_template::is_news(new, old) {
-        job::warn_of_spec(spec.field(CronJobSpec::JOB_TEMPLATE).field(JobTemplateSpec::SPEC), &mut warnings);
+        job::warn_of_spec(
+            spec.field(CronJobSpec::JOB_TEMPLATE).field(JobTemplateSpec::SPEC),
+            &mut warnings,
+        );
     }
     if old.is_some() && spec.schedule().contains("TZ") {
         let more = "see https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details";
-        warnings.say(format!("cannot use TZ or CRON_TZ in spec.spec.schedule, use timeZone instead, {more}"));
+        warnings.say(format!(
+            "cannot use TZ or CRON_TZ in spec.spec.schedule, use timeZone instead, {more}"
+        ));
     }
     warnings.done()
 }
@@ -106,7 +111,10 @@ fn validate(object: &Value) -> Causes {
                 schedule.invalid(&message, findings);
             }
             if schedule.text().contains("TZ") {
-                schedule.invalid("cannot use TZ or CRON_TZ in schedule, use timeZone field instead", findings);
+                schedule.invalid(
+                    "cannot use TZ or CRON_TZ in schedule, use timeZone field instead",
+                    findings,
+                );
             }
         }
         if let Some(zone) = spec.find(CronJobSpec::TIME_ZONE) {
@@ -123,7 +131,11 @@ fn validate(object: &Value) -> Causes {
         // At an update the name is what it was.
         let name = CronJob::of(object).metadata().name();
         if name.len() > NAME_BYTES_MAX {
-            findings.invalid(Path::root("metadata.name"), name, "must be no more than 52 characters");
+            findings.invalid(
+                Path::root("metadata.name"),
+                name,
+                "must be no more than 52 characters",
+            );
         }
     })
 }
@@ -155,7 +167,8 @@ fn time_zone(field: Cursor<'_, String>, findings: &mut Findings) {
         return findings.invalid(at, zone, &format!("unknown time zone {zone}"));
     }
     if zone.eq_ignore_ascii_case("Local") {
-        let message = "timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones";
+        let message =
+            "timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones";
         findings.invalid(at, zone, message);
     } else if Zone::named(zone).is_none() {
         findings.invalid(at, zone, &format!("unknown time zone {zone}"));
@@ -206,21 +219,30 @@ mod tests {
         check(|s| s["schedule"] = json!("@daily"), &[]);
         check(
             |s| s["schedule"] = json!("* * * *"),
-            &["spec.schedule: Invalid value: \"* * * *\": expected exactly 5 fields, found 4: [* * * *]"],
+            &[
+                "spec.schedule: Invalid value: \"* * * *\": expected exactly 5 fields, found 4: [* * * *]",
+            ],
         );
         check(
             |s| s["concurrencyPolicy"] = json!("x"),
-            &["spec.concurrencyPolicy: Unsupported value: \"x\": supported values: \"Allow\", \"Forbid\", \"Replace\""],
+            &[
+                "spec.concurrencyPolicy: Unsupported value: \"x\": supported values: \"Allow\", \"Forbid\", \"Replace\"",
+            ],
         );
         check(|s| s["timeZone"] = json!("Etc/UTC"), &[]);
         check(
             |s| s["timeZone"] = json!("Etc/utc"),
             &["spec.timeZone: Invalid value: \"Etc/utc\": unknown time zone Etc/utc"],
         );
-        check(|s| s["timeZone"] = json!("a b"), &["spec.timeZone: Invalid value: \"a b\": unknown time zone a b"]);
+        check(
+            |s| s["timeZone"] = json!("a b"),
+            &["spec.timeZone: Invalid value: \"a b\": unknown time zone a b"],
+        );
         check(
             |s| s["jobTemplate"]["spec"]["selector"] = json!({}),
-            &["spec.jobTemplate.spec.selector: Invalid value: {}: `selector` will be auto-generated"],
+            &[
+                "spec.jobTemplate.spec.selector: Invalid value: {}: `selector` will be auto-generated",
+            ],
         );
     }
 }

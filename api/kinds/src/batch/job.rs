@@ -2,8 +2,8 @@
 
 use api_json::Value;
 use api_types::batch::{
-    CompletionMode, Job, JobSpec, JobStatus, PodFailurePolicy, PodFailurePolicyOnPodConditionsPattern as Pattern,
-    PodFailurePolicyRule, PodReplacementPolicy,
+    CompletionMode, Job, JobSpec, JobStatus, PodFailurePolicy,
+    PodFailurePolicyOnPodConditionsPattern as Pattern, PodFailurePolicyRule, PodReplacementPolicy,
 };
 use api_types::core::{Affinity, Container, PodSpec, PodTemplateSpec, RestartPolicy};
 use api_types::meta::ObjectMeta;
@@ -41,7 +41,9 @@ pub static JOB: Kind = Kind {
         validate_update,
         validate_gated: |new, old, gates| {
             let mut causes = pod_template::validate_gated(new, old, gates);
-            causes.extend(old.into_iter().flat_map(|old| validate_template_update(new, Job::of(old), gates)));
+            causes.extend(
+                old.into_iter().flat_map(|old| validate_template_update(new, Job::of(old), gates)),
+            );
             causes
         },
         validate_create,
@@ -69,7 +71,9 @@ pub static JOB: Kind = Kind {
         wide("Selector"),
     ],
     cells,
-    selectable: &[("status.successful", |o| Job::of(o).status().succeeded().unwrap_or(0).to_string())],
+    selectable: &[("status.successful", |o| {
+        Job::of(o).status().succeeded().unwrap_or(0).to_string()
+    })],
     ..Kind::BASE
 };
 
@@ -88,7 +92,10 @@ const OLD_NAME: &str = "job-name";
 
 /// Warnings about the spec of a Job, or of a template of one.
 pub(super) fn warn_of_spec(spec: Cursor<'_, JobSpec>, warnings: &mut Warnings) {
-    if is_indexed(&spec) && spec.completions() > Some(MANY_COMPLETIONS) && spec.parallelism() > Some(MANY_AT_ONCE) {
+    if is_indexed(&spec)
+        && spec.completions() > Some(MANY_COMPLETIONS)
+        && spec.parallelism() > Some(MANY_AT_ONCE)
+    {
         let message = "In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than 10^4, Kubernetes might not be able to track completedIndexes when a big number of indexes fail";
         warnings.at(spec.at, message);
     }
@@ -121,7 +128,14 @@ fn prepare_create(object: &mut Value) {
     let job = Job::of_mut(object);
     // Labels that the Job has from its template by default are one map with those, in Go too: it gets the generated ones.
     let of_template = job.spec().template().metadata().labels().json().as_object();
-    if job.metadata().labels().json().as_object().zip(of_template).is_some_and(|(own, other)| own.is_clone_of(other)) {
+    if job
+        .metadata()
+        .labels()
+        .json()
+        .as_object()
+        .zip(of_template)
+        .is_some_and(|(own, other)| own.is_clone_of(other))
+    {
         job.metadata_mut().set_labels(MapOf::<String>::default());
     }
     if job.spec().manual_selector() != Some(true) {
@@ -159,7 +173,10 @@ fn default_spec(spec: &mut JobSpec) {
         spec.set_completions(1);
     }
     spec.set_default(JobSpec::PARALLELISM, 1);
-    spec.set_default(JobSpec::BACKOFF_LIMIT, if spec.has(JobSpec::BACKOFF_LIMIT_PER_INDEX) { i32::MAX } else { 6 });
+    spec.set_default(
+        JobSpec::BACKOFF_LIMIT,
+        if spec.has(JobSpec::BACKOFF_LIMIT_PER_INDEX) { i32::MAX } else { 6 },
+    );
     spec.set_default(JobSpec::COMPLETION_MODE, CompletionMode::NonIndexed);
     spec.set_default(JobSpec::SUSPEND, false);
     spec.set_default(JobSpec::POD_REPLACEMENT_POLICY, default_replacement_policy(spec));
@@ -210,7 +227,9 @@ fn validate(object: &Value) -> Causes {
 /// Findings about the generated labels and selector of a Job: the client may have set others.
 fn validate_create(object: &Value) -> Causes {
     findings_at(object, Job::SPEC, |spec, findings| {
-        let Some(wanted) = spec.find(JobSpec::SELECTOR).filter(|_| spec.manual_selector() != Some(true)) else {
+        let Some(wanted) =
+            spec.find(JobSpec::SELECTOR).filter(|_| spec.manual_selector() != Some(true))
+        else {
             return;
         };
         let metadata = Job::of(object).metadata();
@@ -221,11 +240,14 @@ fn validate_create(object: &Value) -> Causes {
             let message = format!("must be '{value}'");
             match labels.get(label) {
                 None => findings.required(POD_LABELS.key(label), &message),
-                Some(found) if found != value => findings.invalid(POD_LABELS.key(label), labels.json(), &message),
+                Some(found) if found != value => {
+                    findings.invalid(POD_LABELS.key(label), labels.json(), &message)
+                }
                 Some(_) => {}
             }
         }
-        let generated = |key: &str| expected.iter().find(|(label, _)| *label == key).map(|(_, value)| *value);
+        let generated =
+            |key: &str| expected.iter().find(|(label, _)| *label == key).map(|(_, value)| *value);
         let mut malformed = Findings::default();
         selector::validate_label_selector(wanted, &mut malformed);
         if malformed.is_empty() && !Selector::from_object(wanted.value).matches(generated) {
@@ -247,7 +269,8 @@ pub(super) fn validate_spec(spec: Cursor<'_, JobSpec>, findings: &mut Findings) 
     ];
     spec.non_negatives(&counts, findings);
     if spec.has(JobSpec::MAX_FAILED_INDEXES) {
-        spec.field(JobSpec::BACKOFF_LIMIT_PER_INDEX).require("when maxFailedIndexes is specified", findings);
+        spec.field(JobSpec::BACKOFF_LIMIT_PER_INDEX)
+            .require("when maxFailedIndexes is specified", findings);
     }
     spec.field(JobSpec::COMPLETION_MODE).one_of(&["NonIndexed", "Indexed"], findings);
     if let Some(manager) = spec.find(JobSpec::MANAGED_BY) {
@@ -258,8 +281,11 @@ pub(super) fn validate_spec(spec: Cursor<'_, JobSpec>, findings: &mut Findings) 
     } else {
         let limits = [JobSpec::BACKOFF_LIMIT_PER_INDEX, JobSpec::MAX_FAILED_INDEXES];
         let is_known = spec.completion_mode().is_some() || !spec.has(JobSpec::COMPLETION_MODE);
-        let of_indexes =
-            limits.into_iter().filter(|_| is_known).map(Field::untyped).chain([JobSpec::SUCCESS_POLICY.untyped()]);
+        let of_indexes = limits
+            .into_iter()
+            .filter(|_| is_known)
+            .map(Field::untyped)
+            .chain([JobSpec::SUCCESS_POLICY.untyped()]);
         for field in of_indexes.filter_map(|name| spec.find(name)) {
             field.invalid("requires indexed completion mode", findings);
         }
@@ -276,12 +302,17 @@ pub(super) fn validate_spec(spec: Cursor<'_, JobSpec>, findings: &mut Findings) 
     job_scheduling::validate(spec, findings);
     let template = spec.field(JobSpec::TEMPLATE);
     pod_template::validate(template, findings);
-    restart_policy(template.field(PodTemplateSpec::SPEC).field(PodSpec::RESTART_POLICY), has_failure_policy, findings);
+    restart_policy(
+        template.field(PodTemplateSpec::SPEC).field(PodSpec::RESTART_POLICY),
+        has_failure_policy,
+        findings,
+    );
 }
 
 /// Findings about an Indexed Job. Its numbers are limited because its status contains lists of indexes.
 fn indexed(spec: Cursor<'_, JobSpec>, findings: &mut Findings) {
-    let (parallelism, most_failed) = (spec.field(JobSpec::PARALLELISM), spec.field(JobSpec::MAX_FAILED_INDEXES));
+    let (parallelism, most_failed) =
+        (spec.field(JobSpec::PARALLELISM), spec.field(JobSpec::MAX_FAILED_INDEXES));
     let mut at_most = |field: Cursor<'_, i64>, max: i64, when: &str| {
         if field.integer() > max {
             field.invalid(&format!("must be less than or equal to {max}{when}"), findings);
@@ -290,20 +321,27 @@ fn indexed(spec: Cursor<'_, JobSpec>, findings: &mut Findings) {
     at_most(parallelism, INDEXES_MAX, " when completion mode is Indexed");
     at_most(most_failed, INDEXES_MAX, "");
     let Some(completions) = spec.completions() else {
-        return findings.required(spec.at.child(JobSpec::COMPLETIONS), "when completion mode is Indexed");
+        return findings
+            .required(spec.at.child(JobSpec::COMPLETIONS), "when completion mode is Indexed");
     };
     if completions > MANY_COMPLETIONS && spec.has(JobSpec::BACKOFF_LIMIT_PER_INDEX) {
-        let when = format!(" when completions are above {MANY_COMPLETIONS} and used with backoff limit per index");
+        let when = format!(
+            " when completions are above {MANY_COMPLETIONS} and used with backoff limit per index"
+        );
         at_most(parallelism, MANY_AT_ONCE, &when);
         at_most(most_failed, MANY_AT_ONCE, &when);
-        most_failed.require(&format!("must be specified when completions is above {MANY_COMPLETIONS}"), findings);
+        most_failed.require(
+            &format!("must be specified when completions is above {MANY_COMPLETIONS}"),
+            findings,
+        );
     }
     most_failed.within(..=completions, "must be less than or equal to completions", findings);
 }
 
 /// Findings about `managedBy`, as `example.com/name`.
 fn managed_by(manager: Cursor<'_, String>, findings: &mut Findings) {
-    let is_of_path = |letter: u8| letter.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&letter);
+    let is_of_path =
+        |letter: u8| letter.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&letter);
     match manager.text().split_once('/') {
         _ if manager.is_blank() => findings.required(manager.at, ""),
         Some((host, path)) if !host.is_empty() && !path.is_empty() => {
@@ -318,14 +356,23 @@ fn managed_by(manager: Cursor<'_, String>, findings: &mut Findings) {
     manager.max_bytes(MANAGER_BYTES_MAX, findings);
 }
 
-fn restart_policy(policy: Cursor<'_, RestartPolicy>, has_failure_policy: bool, findings: &mut Findings) {
+fn restart_policy(
+    policy: Cursor<'_, RestartPolicy>,
+    has_failure_policy: bool,
+    findings: &mut Findings,
+) {
     match policy.read() {
         Some(RestartPolicy::OnFailure) if has_failure_policy => {
-            policy.invalid("only \"Never\" is supported when podFailurePolicy is specified", findings);
+            policy.invalid(
+                "only \"Never\" is supported when podFailurePolicy is specified",
+                findings,
+            );
         }
         Some(RestartPolicy::OnFailure | RestartPolicy::Never) => {}
         None if !policy.is_blank() => policy.one_of(&["OnFailure", "Never"], findings),
-        Some(RestartPolicy::Always) | None => findings.required(policy.at, "valid values: \"OnFailure\", \"Never\""),
+        Some(RestartPolicy::Always) | None => {
+            findings.required(policy.at, "valid values: \"OnFailure\", \"Never\"")
+        }
     }
 }
 
@@ -337,7 +384,8 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
             if !is_indexed(&spec) {
                 completions.invalid(IMMUTABLE, findings);
             } else if completions.is_set() && spec.completions() != spec.parallelism() {
-                completions.invalid("can only be modified in tandem with spec.parallelism", findings);
+                completions
+                    .invalid("can only be modified in tandem with spec.parallelism", findings);
             }
         }
         spec.immutable(JobSpec::SELECTOR, old, findings);
@@ -361,7 +409,8 @@ fn is_idle(job: &Job) -> bool {
 /// Findings about a change of the template. While a Job is idle, its scheduling fields and resources may change.
 fn validate_template_update(new: &Value, old: &Job, gates: &FeatureGates) -> Causes {
     findings_at(new, Job::SPEC, |spec, findings| {
-        let (template, mut allowed) = (spec.field(JobSpec::TEMPLATE), old.spec().template().clone());
+        let (template, mut allowed) =
+            (spec.field(JobSpec::TEMPLATE), old.spec().template().clone());
         let may_reschedule = if gates.enabled(Gate::MutableSchedulingDirectivesForSuspendedJobs) {
             is_idle(old)
         } else {
@@ -454,25 +503,32 @@ mod tests {
     fn a_job_selects_its_own_pods() {
         let object = made(|_| {});
         assert_eq!((validate(&object), validate_create(&object)), (vec![], vec![]));
-        let other = made(|spec| spec["template"]["metadata"]["labels"]["job-name"] = json!("other"));
+        let other =
+            made(|spec| spec["template"]["metadata"]["labels"]["job-name"] = json!("other"));
         assert_eq!(validate_create(&other)[0].field, "spec.template.metadata.labels[job-name]");
         assert_eq!(object["spec"]["selector"]["matchLabels"], json!({UID: "u-1"}));
         assert_eq!(
             object["spec"]["template"]["metadata"]["labels"],
             json!({"job-name": "pi", NAME: "pi", "controller-uid": "u-1", UID: "u-1"})
         );
-        assert_eq!((&object["spec"]["completions"], &object["spec"]["backoffLimit"]), (&json!(1), &json!(6)));
+        assert_eq!(
+            (&object["spec"]["completions"], &object["spec"]["backoffLimit"]),
+            (&json!(1), &json!(6))
+        );
     }
 
     #[test]
     fn jobs_are_judged_as_kubernetes_judges_them() {
         let check = |change: fn(&mut Value), expected: &[&str]| {
-            let found: Vec<String> = validate(&made(change)).iter().map(ToString::to_string).collect();
+            let found: Vec<String> =
+                validate(&made(change)).iter().map(ToString::to_string).collect();
             assert_eq!(found, expected);
         };
         check(
             |s| s["template"]["spec"]["restartPolicy"] = json!("Always"),
-            &["spec.template.spec.restartPolicy: Required value: valid values: \"OnFailure\", \"Never\""],
+            &[
+                "spec.template.spec.restartPolicy: Required value: valid values: \"OnFailure\", \"Never\"",
+            ],
         );
         check(|s| s["completionMode"] = json!("Indexed"), &[]);
         check(
@@ -481,13 +537,16 @@ mod tests {
         );
         check(
             |s| s["managedBy"] = json!("other"),
-            &["spec.managedBy: Invalid value: \"other\": must be a domain-prefixed path (such as \"acme.io/foo\")"],
+            &[
+                "spec.managedBy: Invalid value: \"other\": must be a domain-prefixed path (such as \"acme.io/foo\")",
+            ],
         );
         check(
             |s| {
                 s["completionMode"] = json!("Indexed");
                 s["completions"] = json!(3);
-                s["successPolicy"] = json!({"rules": [{"succeededIndexes": "0-2", "succeededCount": 4}, {}]});
+                s["successPolicy"] =
+                    json!({"rules": [{"succeededIndexes": "0-2", "succeededCount": 4}, {}]});
             },
             &[
                 "spec.successPolicy.rules[0].succeededCount: Invalid value: 4: must be less than or equal to 3 (the number of specified completions)",
@@ -520,7 +579,10 @@ mod tests {
             old["spec"]["suspend"] = json!(suspend);
             let mut new = old.clone();
             new["spec"]["template"]["spec"]["nodeSelector"] = json!({"a": "b"});
-            assert_eq!(validate_template_update(&new, Job::of(&old), &FeatureGates::default()).len(), expected);
+            assert_eq!(
+                validate_template_update(&new, Job::of(&old), &FeatureGates::default()).len(),
+                expected
+            );
         };
         check(true, 0);
         check(false, 1);
@@ -529,12 +591,18 @@ mod tests {
         old["status"] = running;
         let mut new = old.clone();
         new["spec"]["template"]["spec"]["nodeSelector"] = json!({"a": "b"});
-        let faults = |old: &Value, gates: FeatureGates| validate_template_update(&new, Job::of(old), &gates).len();
+        let faults = |old: &Value, gates: FeatureGates| {
+            validate_template_update(&new, Job::of(old), &gates).len()
+        };
         assert_eq!(faults(&old, FeatureGates::default()), 1, "it has active pods");
-        old["status"] =
-            json!({"startTime": "2026-01-01T00:00:00Z", "conditions": [{"type": "Suspended", "status": "True"}]});
-        let without = FeatureGates::default().with(Gate::MutableSchedulingDirectivesForSuspendedJobs, false);
-        assert_eq!([faults(&old, FeatureGates::default()), faults(&old, without)], [0, 1], "it has run before");
+        old["status"] = json!({"startTime": "2026-01-01T00:00:00Z", "conditions": [{"type": "Suspended", "status": "True"}]});
+        let without =
+            FeatureGates::default().with(Gate::MutableSchedulingDirectivesForSuspendedJobs, false);
+        assert_eq!(
+            [faults(&old, FeatureGates::default()), faults(&old, without)],
+            [0, 1],
+            "it has run before"
+        );
     }
 
     #[test]
@@ -542,6 +610,9 @@ mod tests {
         let mut object = made(|_| {});
         object["status"] = json!({"startTime": "1970-01-01T00:00:00Z", "succeeded": 1, "completionTime": "1970-01-01T00:00:30Z",
                                    "conditions": [{"type": "Complete", "status": "True"}]});
-        assert_eq!(cells(&object, 90_000_000)[..3], [json!("Complete"), json!("1/1"), json!("30s")]);
+        assert_eq!(
+            cells(&object, 90_000_000)[..3],
+            [json!("Complete"), json!("1/1"), json!("30s")]
+        );
     }
 }

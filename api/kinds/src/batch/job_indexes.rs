@@ -19,7 +19,9 @@ pub(super) fn count(text: &str, completions: i64) -> Result<i64, String> {
 
 /// The first index that two lists have in common, as far as they can be read.
 pub(super) fn common(one: &str, other: &str, completions: i64) -> Option<i64> {
-    let ranges = |text: &str| text.split(',').filter_map(|range| parse(range, completions).ok()).collect::<Vec<_>>();
+    let ranges = |text: &str| {
+        text.split(',').filter_map(|range| parse(range, completions).ok()).collect::<Vec<_>>()
+    };
     let (one, other) = (ranges(one), ranges(other));
     let (mut a, mut b) = (one.iter().peekable(), other.iter().peekable());
     while let (Some((first, end)), Some((other_first, other_end))) = (a.peek(), b.peek()) {
@@ -45,7 +47,9 @@ fn parse(range: &str, completions: i64) -> Result<(i64, i64), String> {
     match range.split('-').collect::<Vec<_>>()[..] {
         [only] => index(only).map(|index| (index, index)),
         [first, end] => match (index(first)?, index(end)?) {
-            (first, end) if first >= end => Err(format!("non-increasing order, previous: {first}, current: {end}")),
+            (first, end) if first >= end => {
+                Err(format!("non-increasing order, previous: {first}, current: {end}"))
+            }
             ends => Ok(ends),
         },
         _ => Err(format!(

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use api_types::batch::{
-    JobSpec, PodFailurePolicy, PodFailurePolicyAction as Action, PodFailurePolicyOnExitCodesOperator as Operator,
-    PodFailurePolicyOnExitCodesRequirement as ExitCodes, PodFailurePolicyOnPodConditionsPattern as Pattern,
-    PodFailurePolicyRule as Rule, SuccessPolicy, SuccessPolicyRule,
+    JobSpec, PodFailurePolicy, PodFailurePolicyAction as Action,
+    PodFailurePolicyOnExitCodesOperator as Operator,
+    PodFailurePolicyOnExitCodesRequirement as ExitCodes,
+    PodFailurePolicyOnPodConditionsPattern as Pattern, PodFailurePolicyRule as Rule, SuccessPolicy,
+    SuccessPolicyRule,
 };
 use api_types::core::Container;
 use api_types::{ConditionStatus, Enum, ListOf, View};
@@ -22,12 +24,18 @@ const CONDITIONS_MAX: usize = 20;
 /// The most bytes of `succeededIndexes`.
 const INDEXES_BYTES_MAX: usize = 64 * 1024;
 
-pub(super) fn pod_failure(policy: Cursor<'_, PodFailurePolicy>, spec: &JobSpec, findings: &mut Findings) {
+pub(super) fn pod_failure(
+    policy: Cursor<'_, PodFailurePolicy>,
+    spec: &JobSpec,
+    findings: &mut Findings,
+) {
     let rules = policy.field(PodFailurePolicy::RULES);
     rules.max_items(RULES_MAX, findings);
     for rule in rules.items() {
         let action = rule.field(Rule::ACTION);
-        if action.require("valid values: [\"Count\" \"FailIndex\" \"FailJob\" \"Ignore\"]", findings) {
+        if action
+            .require("valid values: [\"Count\" \"FailIndex\" \"FailJob\" \"Ignore\"]", findings)
+        {
             action.known(findings);
         }
         if rule.action() == Some(Action::FailIndex) && !spec.has(JobSpec::BACKOFF_LIMIT_PER_INDEX) {
@@ -56,7 +64,10 @@ fn exit_codes(codes: Cursor<'_, ExitCodes>, spec: &JobSpec, findings: &mut Findi
     if let Some(name) = codes.find(ExitCodes::CONTAINER_NAME)
         && !containers.any(|container| container.json_at(Container::NAME) == name.value)
     {
-        name.invalid("must be one of the container or initContainer names in the pod template", findings);
+        name.invalid(
+            "must be one of the container or initContainer names in the pod template",
+            findings,
+        );
     }
     let values = codes.field(ExitCodes::VALUES);
     if values.is_empty() {
@@ -88,9 +99,16 @@ fn conditions(patterns: Cursor<'_, ListOf<Pattern>>, findings: &mut Findings) {
     }
 }
 
-pub(super) fn success(policy: Cursor<'_, SuccessPolicy>, completions: i64, findings: &mut Findings) {
+pub(super) fn success(
+    policy: Cursor<'_, SuccessPolicy>,
+    completions: i64,
+    findings: &mut Findings,
+) {
     let rules = policy.field(SuccessPolicy::RULES);
-    rules.require("at least one rules must be specified when the successPolicy is specified", findings);
+    rules.require(
+        "at least one rules must be specified when the successPolicy is specified",
+        findings,
+    );
     rules.max_items(RULES_MAX, findings);
     for rule in rules.items() {
         let named = rule.find(SuccessPolicyRule::SUCCEEDED_INDEXES).map(|indexes| {
@@ -102,16 +120,25 @@ pub(super) fn success(policy: Cursor<'_, SuccessPolicy>, completions: i64, findi
         });
         let Some(count) = rule.find(SuccessPolicyRule::SUCCEEDED_COUNT) else {
             if named.is_none() {
-                findings.required(rule.at, "at least one of succeededCount or succeededIndexes must be specified");
+                findings.required(
+                    rule.at,
+                    "at least one of succeededCount or succeededIndexes must be specified",
+                );
             }
             continue;
         };
         count.non_negative(findings);
-        let message = format!("must be less than or equal to {completions} (the number of specified completions)");
+        let message = format!(
+            "must be less than or equal to {completions} (the number of specified completions)"
+        );
         count.within(..=completions, &message, findings);
         if let Some(named) = named {
             let what = "the number of indexes in the specified succeededIndexes field";
-            count.within(..=named, &format!("must be less than or equal to {named} ({what})"), findings);
+            count.within(
+                ..=named,
+                &format!("must be less than or equal to {named} ({what})"),
+                findings,
+            );
         }
     }
 }

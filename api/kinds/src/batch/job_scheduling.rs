@@ -19,7 +19,11 @@ pub(super) fn validate(spec: Cursor<'_, JobSpec>, findings: &mut Findings) {
         fill!(group, scheduling_policy: { basic: {} });
     } else if let Some(gang) = policy.find(Policy::GANG) {
         let (count, parallelism) = (gang.field(Gang::MIN_COUNT), spec.parallelism().unwrap_or(1));
-        count.within(..=parallelism, &format!("must not be greater than parallelism ({parallelism})"), findings);
+        count.within(
+            ..=parallelism,
+            &format!("must not be greater than parallelism ({parallelism})"),
+            findings,
+        );
         // Without a size, a gang is as large as the Job.
         fill!(group, scheduling_policy: { gang: { min_count: count.read().unwrap_or(1) } });
     }
@@ -29,12 +33,18 @@ pub(super) fn validate(spec: Cursor<'_, JobSpec>, findings: &mut Findings) {
 /// Only the size of the gang can change.
 pub(super) fn validate_update(spec: Cursor<'_, JobSpec>, old: &JobSpec, findings: &mut Findings) {
     let (scheduling, old) = (spec.field(JobSpec::SCHEDULING), old.scheduling());
-    let (policy, old_policy) = (scheduling.field(Scheduling::SCHEDULING_POLICY), old.scheduling_policy());
-    for (at, is_set, was_set) in
-        [(scheduling.at, scheduling.is_set(), old.is_present()), (policy.at, policy.is_set(), old_policy.is_present())]
-    {
+    let (policy, old_policy) =
+        (scheduling.field(Scheduling::SCHEDULING_POLICY), old.scheduling_policy());
+    for (at, is_set, was_set) in [
+        (scheduling.at, scheduling.is_set(), old.is_present()),
+        (policy.at, policy.is_set(), old_policy.is_present()),
+    ] {
         if is_set != was_set {
-            let message = if is_set { "field cannot be set once created" } else { "field cannot be cleared once set" };
+            let message = if is_set {
+                "field cannot be set once created"
+            } else {
+                "field cannot be cleared once set"
+            };
             return findings.invalid(at, &api_json::Value::Null, message);
         }
     }

@@ -19,7 +19,10 @@ use crate::validation::{Cursor, findings_at};
 
 /// Whether any condition has this type and status. Nothing refuses several of one type.
 fn is(status: &JobStatus, kind: &str, wanted: ConditionStatus) -> bool {
-    status.conditions().iter().any(|condition| condition.type_() == kind && condition.status() == Some(wanted))
+    status
+        .conditions()
+        .iter()
+        .any(|condition| condition.type_() == kind && condition.status() == Some(wanted))
 }
 
 /// Whether a condition of this type is true.
@@ -31,7 +34,13 @@ pub(super) fn validate(new: &Value, old: &Value) -> Causes {
     let (spec, old) = (Job::of(new).spec(), Job::of(old).status());
     findings_at(new, Job::STATUS, |new, findings| {
         new.non_negatives(
-            &[JobStatus::ACTIVE, JobStatus::SUCCEEDED, JobStatus::FAILED, JobStatus::READY, JobStatus::TERMINATING],
+            &[
+                JobStatus::ACTIVE,
+                JobStatus::SUCCEEDED,
+                JobStatus::FAILED,
+                JobStatus::READY,
+                JobStatus::TERMINATING,
+            ],
             findings,
         );
         uncounted(new.field(JobStatus::UNCOUNTED_TERMINATED_PODS), findings);
@@ -44,7 +53,10 @@ pub(super) fn validate(new: &Value, old: &Value) -> Causes {
 
 fn uncounted(pods: Cursor<'_, UncountedTerminatedPods>, findings: &mut Findings) {
     let mut seen = BTreeSet::new();
-    let lists = [pods.field(UncountedTerminatedPods::SUCCEEDED), pods.field(UncountedTerminatedPods::FAILED)];
+    let lists = [
+        pods.field(UncountedTerminatedPods::SUCCEEDED),
+        pods.field(UncountedTerminatedPods::FAILED),
+    ];
     for uid in lists.iter().flat_map(|list| list.items()) {
         if uid.is_blank() {
             uid.invalid("must not be empty", findings);
@@ -54,7 +66,12 @@ fn uncounted(pods: Cursor<'_, UncountedTerminatedPods>, findings: &mut Findings)
     }
 }
 
-fn conditions(spec: &JobSpec, new: Cursor<'_, JobStatus>, old: &JobStatus, findings: &mut Findings) {
+fn conditions(
+    spec: &JobSpec,
+    new: Cursor<'_, JobStatus>,
+    old: &JobStatus,
+    findings: &mut Findings,
+) {
     let held = |kind: &str| holds(old, kind);
     let holds = |kind: &str| holds(&new, kind);
     let changes = |kinds: &[&str]| kinds.iter().any(|kind| holds(kind) != held(kind));
@@ -74,7 +91,9 @@ fn conditions(spec: &JobSpec, new: Cursor<'_, JobStatus>, old: &JobStatus, findi
         "cannot set Complete=True and FailureTarget=true conditions",
     );
     refuse(
-        (changes(&["Failed"]) || new.failed_indexes() != old.failed_indexes()) && failed && !failing,
+        (changes(&["Failed"]) || new.failed_indexes() != old.failed_indexes())
+            && failed
+            && !failing,
         "cannot set Failed=True condition without the FailureTarget=true condition",
     );
     refuse(
@@ -82,15 +101,24 @@ fn conditions(spec: &JobSpec, new: Cursor<'_, JobStatus>, old: &JobStatus, findi
         "cannot set Complete=True condition without the SuccessCriteriaMet=true condition",
     );
     refuse(succeeding && failed, "cannot set SuccessCriteriaMet=True and Failed=true conditions");
-    refuse(succeeding && failing, "cannot set SuccessCriteriaMet=True and FailureTarget=true conditions");
+    refuse(
+        succeeding && failing,
+        "cannot set SuccessCriteriaMet=True and FailureTarget=true conditions",
+    );
     refuse(
         spec.has(JobSpec::SUCCESS_POLICY) && !succeeding && complete,
         "cannot set Complete=True for Job with SuccessPolicy unless SuccessCriteriaMet=True",
     );
     for kind in ["Failed", "Complete", "FailureTarget"] {
-        refuse(held(kind) && !holds(kind), &format!("cannot disable the terminal {kind}=True condition"));
+        refuse(
+            held(kind) && !holds(kind),
+            &format!("cannot disable the terminal {kind}=True condition"),
+        );
     }
-    refuse(held("SuccessCriteriaMet") && !succeeding, "cannot disable the SuccessCriteriaMet=True condition");
+    refuse(
+        held("SuccessCriteriaMet") && !succeeding,
+        "cannot disable the SuccessCriteriaMet=True condition",
+    );
     refuse(
         held("Complete") && !held("SuccessCriteriaMet") && succeeding,
         "cannot set SuccessCriteriaMet=True for Job already has Complete=true conditions",
@@ -98,18 +126,24 @@ fn conditions(spec: &JobSpec, new: Cursor<'_, JobStatus>, old: &JobStatus, findi
 }
 
 fn times(spec: &JobSpec, new: Cursor<'_, JobStatus>, old: &JobStatus, findings: &mut Findings) {
-    let (started, ended) = (new.field(JobStatus::START_TIME), new.field(JobStatus::COMPLETION_TIME));
+    let (started, ended) =
+        (new.field(JobStatus::START_TIME), new.field(JobStatus::COMPLETION_TIME));
     let start_changed = !same(started.value, old.start_time().json());
     let end_changed = !same(ended.value, old.completion_time().json());
     let complete = holds(&new, "Complete");
     if complete != holds(old, "Complete") || end_changed {
         if ended.is_set() && !complete {
-            ended.invalid("cannot set completionTime when there is no Complete=True condition", findings);
+            ended.invalid(
+                "cannot set completionTime when there is no Complete=True condition",
+                findings,
+            );
         } else if !ended.is_set() && complete {
             findings.required(ended.at, "completionTime is required for Complete jobs");
         }
     }
-    if (start_changed || end_changed) && started.us().zip(ended.us()).is_some_and(|(start, end)| end < start) {
+    if (start_changed || end_changed)
+        && started.us().zip(ended.us()).is_some_and(|(start, end)| end < start)
+    {
         ended.invalid("must be equal to or after `startTime`", findings);
     }
     if ended.is_set() && old.has(JobStatus::COMPLETION_TIME) && end_changed {
@@ -141,7 +175,11 @@ fn numbers(spec: &JobSpec, new: Cursor<'_, JobStatus>, old: &JobStatus, findings
     let (over, ends) = (is_over(&new), ends(&new, old));
     for name in [JobStatus::ACTIVE, JobStatus::TERMINATING] {
         if over && (ends || changed(name)) {
-            new.field(name).within(..=0, &format!("{name}>0 is invalid for finished job"), findings);
+            new.field(name).within(
+                ..=0,
+                &format!("{name}>0 is invalid for finished job"),
+                findings,
+            );
         }
     }
     let uncounted = new.field(JobStatus::UNCOUNTED_TERMINATED_PODS);
@@ -150,7 +188,9 @@ fn numbers(spec: &JobSpec, new: Cursor<'_, JobStatus>, old: &JobStatus, findings
         uncounted.invalid("must be empty for finished job", findings);
     }
     let ready = new.field(JobStatus::READY);
-    if (changed(JobStatus::READY) || changed(JobStatus::ACTIVE)) && ready.integer() > new.active().unwrap_or(0) {
+    if (changed(JobStatus::READY) || changed(JobStatus::ACTIVE))
+        && ready.integer() > new.active().unwrap_or(0)
+    {
         ready.invalid("cannot set more ready pods than active", findings);
     }
     // The completions of an Indexed Job can be reduced.
@@ -158,7 +198,11 @@ fn numbers(spec: &JobSpec, new: Cursor<'_, JobStatus>, old: &JobStatus, findings
     for (name, may_shrink) in [(JobStatus::FAILED, false), (JobStatus::SUCCEEDED, may_shrink)] {
         let counter = new.field(name);
         if !may_shrink && counter.integer() < old.get(name).unwrap_or(0) {
-            findings.invalid(counter.at, counter.integer(), &format!("cannot decrease the {name} counter"));
+            findings.invalid(
+                counter.at,
+                counter.integer(),
+                &format!("cannot decrease the {name} counter"),
+            );
         }
     }
 }
@@ -169,23 +213,34 @@ fn indexes(spec: &JobSpec, new: Cursor<'_, JobStatus>, old: &JobStatus, findings
     let changed = |name: Field<JobStatus, String>| new.json_at(name) != old.json_at(name);
     let has_limit = spec.has(JobSpec::BACKOFF_LIMIT_PER_INDEX);
     for (name, is_judged) in [(COMPLETED, true), (FAILED, has_limit)] {
-        let Some(completions) = spec.completions().filter(|_| is_judged && changed(name)) else { continue };
+        let Some(completions) = spec.completions().filter(|_| is_judged && changed(name)) else {
+            continue;
+        };
         if let Err(why) = job_indexes::count(new.get(name), completions) {
             new.field(name).invalid(&format!("error parsing {name}: {why}"), findings);
         }
     }
     let (completed, failed) = (new.field(COMPLETED), new.field(FAILED));
     if changed(COMPLETED) && !completed.is_blank() && !is_indexed(spec) {
-        completed.invalid("cannot set non-empty completedIndexes when non-indexed completion mode", findings);
+        completed.invalid(
+            "cannot set non-empty completedIndexes when non-indexed completion mode",
+            findings,
+        );
     }
     if changed(FAILED) && failed.is_set() && !has_limit {
-        failed.invalid("cannot set non-null failedIndexes when backoffLimitPerIndex is null", findings);
+        failed.invalid(
+            "cannot set non-null failedIndexes when backoffLimitPerIndex is null",
+            findings,
+        );
     }
     if (changed(FAILED) || changed(COMPLETED))
         && let Some(completions) = spec.completions()
         && let Some(index) = job_indexes::common(completed.text(), failed.text(), completions)
     {
-        failed.invalid(&format!("failedIndexes and completedIndexes overlap at index: {index}"), findings);
+        failed.invalid(
+            &format!("failedIndexes and completedIndexes overlap at index: {index}"),
+            findings,
+        );
     }
 }
 
@@ -201,13 +256,15 @@ mod tests {
 
     fn check(spec: Value, new: Value, old: Value, expected: &[&str]) {
         let job = |status| json!({"spec": spec, "status": status});
-        let found: Vec<String> = validate(&job(new), &job(old)).iter().map(ToString::to_string).collect();
+        let found: Vec<String> =
+            validate(&job(new), &job(old)).iter().map(ToString::to_string).collect();
         assert_eq!(found, expected);
     }
 
     #[test]
     fn finished_job_stays_finished() {
-        let complete = || json!([condition("SuccessCriteriaMet", "True"), condition("Complete", "True")]);
+        let complete =
+            || json!([condition("SuccessCriteriaMet", "True"), condition("Complete", "True")]);
         let (start, end) = ("2026-01-01T00:00:00Z", "2026-01-01T00:01:00Z");
         let ended = || json!({"startTime": start, "completionTime": end, "conditions": complete(), "succeeded": 1});
         check(json!({}), ended(), json!({"startTime": start}), &[]);
@@ -243,20 +300,38 @@ mod tests {
         check(json!({}), json!({"startTime": later}), json!({"startTime": start}), expected);
         check(json!({"suspend": true}), json!({}), json!({"startTime": start}), &[]);
         let resumed = json!({"startTime": later, "conditions": suspended("False")});
-        check(json!({}), resumed, json!({"startTime": start, "conditions": suspended("True")}), &[]);
+        check(
+            json!({}),
+            resumed,
+            json!({"startTime": start, "conditions": suspended("True")}),
+            &[],
+        );
     }
 
     #[test]
     fn completed_and_failed_indexes_do_not_overlap() {
-        let spec = || json!({"completionMode": "Indexed", "completions": 5, "backoffLimitPerIndex": 1});
+        let spec =
+            || json!({"completionMode": "Indexed", "completions": 5, "backoffLimitPerIndex": 1});
         check(spec(), json!({"completedIndexes": "0-2", "failedIndexes": "3"}), json!({}), &[]);
-        let expected =
-            &["status.failedIndexes: Invalid value: \"2\": failedIndexes and completedIndexes overlap at index: 2"];
-        check(spec(), json!({"completedIndexes": "0-2", "failedIndexes": "2"}), json!({}), expected);
-        let expected =
-            &["status.completedIndexes: Invalid value: \"7\": error parsing completedIndexes: too large index: \"7\""];
+        let expected = &[
+            "status.failedIndexes: Invalid value: \"2\": failedIndexes and completedIndexes overlap at index: 2",
+        ];
+        check(
+            spec(),
+            json!({"completedIndexes": "0-2", "failedIndexes": "2"}),
+            json!({}),
+            expected,
+        );
+        let expected = &[
+            "status.completedIndexes: Invalid value: \"7\": error parsing completedIndexes: too large index: \"7\"",
+        ];
         check(spec(), json!({"completedIndexes": "7"}), json!({}), expected);
         // The completions were reduced.
-        check(spec(), json!({"completedIndexes": "7", "active": 1}), json!({"completedIndexes": "7"}), &[]);
+        check(
+            spec(),
+            json!({"completedIndexes": "7", "active": 1}),
+            json!({"completedIndexes": "7"}),
+            &[],
+        );
     }
 }

@@ -17,7 +17,8 @@ const MONTHS: Bounds = Bounds {
     max: 12,
     names: &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"],
 };
-const WEEKDAYS: Bounds = Bounds { min: 0, max: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] };
+const WEEKDAYS: Bounds =
+    Bounds { min: 0, max: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] };
 
 /// Predefined schedules.
 const DESCRIPTORS: &[(&str, &str)] = &[
@@ -62,22 +63,32 @@ impl Schedule {
     /// With the message of robfig/cron.
     pub fn parse(schedule: &str) -> Result<Self, String> {
         let schedule = match schedule.split_once(' ') {
-            Some((zone, rest)) if zone.starts_with("TZ=") || zone.starts_with("CRON_TZ=") => rest.trim(),
+            Some((zone, rest)) if zone.starts_with("TZ=") || zone.starts_with("CRON_TZ=") => {
+                rest.trim()
+            }
             _ => schedule,
         };
         if let Some(duration) = schedule.strip_prefix("@every ") {
-            let invalid = || format!("failed to parse duration {schedule}: time: invalid duration {duration:?}");
+            let invalid = || {
+                format!("failed to parse duration {schedule}: time: invalid duration {duration:?}")
+            };
             return Ok(Self::Every(
-                (api_duration::parse_ns(duration).ok_or_else(invalid)? / api_duration::SECOND_NS).max(1),
+                (api_duration::parse_ns(duration).ok_or_else(invalid)? / api_duration::SECOND_NS)
+                    .max(1),
             ));
         }
         let descriptor = DESCRIPTORS.iter().find(|(name, _)| *name == schedule);
         if descriptor.is_none() && schedule.starts_with('@') {
             return Err(format!("unrecognized descriptor: {schedule}"));
         }
-        let fields: Vec<&str> = descriptor.map_or(schedule, |(_, times)| times).split_whitespace().collect();
+        let fields: Vec<&str> =
+            descriptor.map_or(schedule, |(_, times)| times).split_whitespace().collect();
         let [minutes, hours, days, months, weekdays] = fields[..] else {
-            return Err(format!("expected exactly 5 fields, found {}: [{}]", fields.len(), fields.join(" ")));
+            return Err(format!(
+                "expected exactly 5 fields, found {}: [{}]",
+                fields.len(),
+                fields.join(" ")
+            ));
         };
         let (minutes, _) = field(minutes, &MINUTES)?;
         let (hours, _) = field(hours, &HOURS)?;
@@ -99,12 +110,15 @@ impl Schedule {
     }
 
     fn next_s(&self, from_s: i64, zone: &Zone) -> Option<i64> {
-        let Self::At { minutes, hours, days, months, weekdays, both_days } = self else { return None };
+        let Self::At { minutes, hours, days, months, weekdays, both_days } = self else {
+            return None;
+        };
         let has = |bits: &u64, number: i8| (bits & (1 << number)) != 0;
         let mut at = zone.at(from_s)?;
         let last_year = at.year() + YEARS_MAX;
         while at.year() <= last_year {
-            let (day, weekday) = (has(days, at.day()), has(weekdays, at.weekday().to_sunday_zero_offset()));
+            let (day, weekday) =
+                (has(days, at.day()), has(weekdays, at.weekday().to_sunday_zero_offset()));
             let into_hour_s = i64::from(at.minute()) * 60 + i64::from(at.second());
             let now_s = at.timestamp().as_second();
             at = if !has(months, at.month()) {
@@ -153,21 +167,30 @@ fn range(expression: &str, bounds: &Bounds) -> Result<(u64, bool), String> {
     };
     let step = match step.map(str::parse::<usize>) {
         None => 1,
-        Some(Ok(0)) => return Err(format!("step of range should be a positive number: {expression}")),
+        Some(Ok(0)) => {
+            return Err(format!("step of range should be a positive number: {expression}"));
+        }
         Some(Ok(step)) => step,
         Some(Err(_)) => {
             let step = step.unwrap_or_default();
-            return Err(format!("failed to parse int from {step}: strconv.Atoi: parsing {step:?}: invalid syntax"));
+            return Err(format!(
+                "failed to parse int from {step}: strconv.Atoi: parsing {step:?}: invalid syntax"
+            ));
         }
     };
     if start < bounds.min {
-        return Err(format!("beginning of range ({start}) below minimum ({}): {expression}", bounds.min));
+        return Err(format!(
+            "beginning of range ({start}) below minimum ({}): {expression}",
+            bounds.min
+        ));
     }
     if end > bounds.max {
         return Err(format!("end of range ({end}) above maximum ({}): {expression}", bounds.max));
     }
     if start > end {
-        return Err(format!("beginning of range ({start}) beyond end of range ({end}): {expression}"));
+        return Err(format!(
+            "beginning of range ({start}) beyond end of range ({end}): {expression}"
+        ));
     }
     let bits = (start..=end).step_by(step).fold(0, |bits, number| bits | (1 << number));
     Ok((bits, is_any && step == 1))
@@ -178,7 +201,9 @@ fn number(text: &str, bounds: &Bounds) -> Result<u32, String> {
     if let Some(place) = bounds.names.iter().position(|name| *name == lower) {
         return Ok(bounds.min + u32::try_from(place).unwrap_or(0));
     }
-    text.parse().map_err(|_| format!("failed to parse int from {text}: strconv.Atoi: parsing {text:?}: invalid syntax"))
+    text.parse().map_err(|_| {
+        format!("failed to parse int from {text}: strconv.Atoi: parsing {text:?}: invalid syntax")
+    })
 }
 
 #[cfg(test)]
@@ -188,9 +213,14 @@ mod tests {
 
     #[test]
     fn schedules_are_read_as_kubernetes_reads_them() {
-        for sound in
-            ["* * * * *", "*/15 0-6 1,15 jan-mar MON", "0 0 ? * 0", "@every 1h30m", "@midnight", "5/10 * * * *"]
-        {
+        for sound in [
+            "* * * * *",
+            "*/15 0-6 1,15 jan-mar MON",
+            "0 0 ? * 0",
+            "@every 1h30m",
+            "@midnight",
+            "5/10 * * * *",
+        ] {
             assert!(Schedule::parse(sound).is_ok(), "{sound}");
         }
         for (lenient, plain) in [
@@ -201,13 +231,22 @@ mod tests {
             ("@every -1h", "@every 1s"),
             ("@every 0", "@every 1s"),
         ] {
-            assert_eq!(Schedule::parse(lenient).unwrap(), Schedule::parse(plain).unwrap(), "{lenient}");
+            assert_eq!(
+                Schedule::parse(lenient).unwrap(),
+                Schedule::parse(plain).unwrap(),
+                "{lenient}"
+            );
         }
-        let check = |schedule: &str, expected: &str| assert_eq!(Schedule::parse(schedule).unwrap_err(), expected);
+        let check = |schedule: &str, expected: &str| {
+            assert_eq!(Schedule::parse(schedule).unwrap_err(), expected)
+        };
         check("60 * * * *", "end of range (60) above maximum (59): 60");
         check("* * 0 * *", "beginning of range (0) below minimum (1): 0");
         check("5-1 * * * *", "beginning of range (5) beyond end of range (1): 5-1");
-        check("x * * * *", "failed to parse int from x: strconv.Atoi: parsing \"x\": invalid syntax");
+        check(
+            "x * * * *",
+            "failed to parse int from x: strconv.Atoi: parsing \"x\": invalid syntax",
+        );
         check("*/0 * * * *", "step of range should be a positive number: */0");
         check("@often", "unrecognized descriptor: @often");
     }
@@ -223,18 +262,33 @@ mod tests {
             }
         };
         let noon = "2026-01-31T12:00:00Z";
-        check("*/20 * * * *", "UTC", noon, &["2026-01-31T12:20:00Z", "2026-01-31T12:40:00Z", "2026-01-31T13:00:00Z"]);
+        check(
+            "*/20 * * * *",
+            "UTC",
+            noon,
+            &["2026-01-31T12:20:00Z", "2026-01-31T12:40:00Z", "2026-01-31T13:00:00Z"],
+        );
         check("0 0 29 2 *", "UTC", noon, &["2028-02-29T00:00:00Z"]);
         check("@monthly", "UTC", noon, &["2026-02-01T00:00:00Z", "2026-03-01T00:00:00Z"]);
         // One of both days is enough, unless one of them is `*`.
-        check("0 6 3 * MON", "UTC", noon, &["2026-02-02T06:00:00Z", "2026-02-03T06:00:00Z", "2026-02-09T06:00:00Z"]);
+        check(
+            "0 6 3 * MON",
+            "UTC",
+            noon,
+            &["2026-02-02T06:00:00Z", "2026-02-03T06:00:00Z", "2026-02-09T06:00:00Z"],
+        );
         check(
             "0 6 * * MON-TUE",
             "UTC",
             noon,
             &["2026-02-02T06:00:00Z", "2026-02-03T06:00:00Z", "2026-02-09T06:00:00Z"],
         );
-        check("@every 1h30m", "UTC", "2026-01-31T12:00:07.5Z", &["2026-01-31T13:30:07Z", "2026-01-31T15:00:07Z"]);
+        check(
+            "@every 1h30m",
+            "UTC",
+            "2026-01-31T12:00:07.5Z",
+            &["2026-01-31T13:30:07Z", "2026-01-31T15:00:07Z"],
+        );
         // Changes to and from summer time.
         let berlin = "Europe/Berlin";
         check("30 2 * * *", berlin, "2026-03-28T12:00:00Z", &["2026-03-30T02:30:00+02:00"]);

@@ -25,12 +25,16 @@ pub(crate) fn fault(certificate: &[u8], key: &[u8]) -> Option<String> {
         return Some(match &keys[..] {
             [] => "tls: failed to find any PEM data in key input".to_owned(),
             [(label, _)] if label == CERTIFICATE => {
-                "tls: found a certificate rather than a key in the PEM for the private key".to_owned()
+                "tls: found a certificate rather than a key in the PEM for the private key"
+                    .to_owned()
             }
-            _ => "tls: failed to find PEM block with type ending in \"PRIVATE KEY\" in key input".to_owned(),
+            _ => "tls: failed to find PEM block with type ending in \"PRIVATE KEY\" in key input"
+                .to_owned(),
         });
     };
-    let Ok((_, leaf)) = X509Certificate::from_der(leaf) else { return Some("x509: malformed certificate".to_owned()) };
+    let Ok((_, leaf)) = X509Certificate::from_der(leaf) else {
+        return Some("x509: malformed certificate".to_owned());
+    };
     if key.first() != Some(&SEQUENCE) {
         return Some("tls: failed to parse private key".to_owned());
     }
@@ -57,7 +61,11 @@ fn blocks(pem: &[u8]) -> Vec<(String, Vec<u8>)> {
     let block = |text: &str| {
         let (label, rest) = text.split_once("-----")?;
         let (body, _) = rest.split_once("-----END ")?;
-        let encoded: String = body.lines().filter(|line| !line.contains(':')).flat_map(str::split_whitespace).collect();
+        let encoded: String = body
+            .lines()
+            .filter(|line| !line.contains(':'))
+            .flat_map(str::split_whitespace)
+            .collect();
         Some((label.to_owned(), STANDARD.decode(encoded).ok()?))
     };
     String::from_utf8_lossy(pem).split("-----BEGIN ").skip(1).filter_map(block).collect()

@@ -4,7 +4,8 @@ use std::ops::RangeInclusive;
 
 use api_json::Value;
 use api_types::certificates::{
-    PodCertificateRequest as Request, PodCertificateRequestSpec as Spec, PodCertificateRequestStatus as Status,
+    PodCertificateRequest as Request, PodCertificateRequestSpec as Spec,
+    PodCertificateRequestStatus as Status,
 };
 use api_types::core::PodCertificateProjection as Projection;
 use api_types::meta::Condition;
@@ -69,7 +70,11 @@ pub static POD_CERTIFICATE_REQUEST: Kind = Kind {
 /// What `maxExpirationSeconds` may be. Kubernetes' own signers issue for a day at most.
 fn lifetimes_s(signer: &str) -> RangeInclusive<i64> {
     let domain = signer::domain(signer);
-    HOUR_S..=if domain == "kubernetes.io" || domain.ends_with(".kubernetes.io") { DAY_S } else { 91 * DAY_S }
+    HOUR_S..=if domain == "kubernetes.io" || domain.ends_with(".kubernetes.io") {
+        DAY_S
+    } else {
+        91 * DAY_S
+    }
 }
 
 /// Findings about what the `podCertificate` of a projected volume asks of its signer.
@@ -78,8 +83,16 @@ pub(crate) fn validate_projection(projection: Cursor<'_, Projection>, findings: 
     validate_annotations(projection.field(Projection::USER_ANNOTATIONS), findings);
     let (min, max) = lifetimes_s(projection.signer_name()).into_inner();
     let lifetime = projection.field(Projection::MAX_EXPIRATION_SECONDS);
-    lifetime.within(min.., &format!("if provided, maxExpirationSeconds must be >= {min}"), findings);
-    lifetime.within(..=max, &format!("if provided, maxExpirationSeconds must be <= {max}"), findings);
+    lifetime.within(
+        min..,
+        &format!("if provided, maxExpirationSeconds must be >= {min}"),
+        findings,
+    );
+    lifetime.within(
+        ..=max,
+        &format!("if provided, maxExpirationSeconds must be <= {max}"),
+        findings,
+    );
 }
 
 fn validate_annotations(annotations: Cursor<'_, MapOf<String>>, findings: &mut Findings) {
@@ -117,7 +130,8 @@ fn validate_spec(spec: Cursor<'_, Spec>, findings: &mut Findings) {
     spec.field(Spec::MAX_EXPIRATION_SECONDS).within(range, &message, findings);
     let stub = spec.field(Spec::STUB_PKCS10_REQUEST);
     if stub.is_blank() {
-        let message = "exactly one of (stubPKCS10Request) or (pkixPublicKey, proofOfPossession) must be set";
+        let message =
+            "exactly one of (stubPKCS10Request) or (pkixPublicKey, proofOfPossession) must be set";
         return findings.invalid(spec.at, Shown::Omitted, message);
     }
     validate_stub(stub, findings);
@@ -131,7 +145,9 @@ fn validate_stub(stub: Cursor<'_, String>, findings: &mut Findings) {
     let message = match CertificateRequest::from_der(&der).map(|request| request.key_type) {
         Ok(KeyType::Elliptic | KeyType::Rsa(3072 | 4096)) => return,
         Ok(KeyType::Rsa(_)) => "RSA keys must have modulus size 3072 or 4096",
-        Ok(KeyType::Unknown) => "unknown public key type; supported types are Ed25519, ECDSA, and RSA",
+        Ok(KeyType::Unknown) => {
+            "unknown public key type; supported types are Ed25519, ECDSA, and RSA"
+        }
         Err(X509Error::Signature) => "invalid signature",
         Err(_) => "must be a valid PKCS#10 CSR",
     };
@@ -170,10 +186,21 @@ fn validate_status(new: &Value, old: &Value) -> Causes {
         let fields = status.cast::<MapOf<Value>>();
         let message = match (outcome(old), outcome(&status)) {
             (Some(_), _) => "immutable after PodCertificateRequest is issued, denied, or failed",
-            (None, None) => r#"status is immutable unless transitioning to "Issued", "Denied", or "Failed""#,
-            (None, Some("Issued")) => return validate_chain(status, Request::of(new).spec(), findings),
-            _ if fields.entries().all(|(name, field)| name == Status::CONDITIONS.name() || field.is_blank()) => return,
-            _ => "non-condition status fields must be empty when denying or failing the PodCertificateRequest",
+            (None, None) => {
+                r#"status is immutable unless transitioning to "Issued", "Denied", or "Failed""#
+            }
+            (None, Some("Issued")) => {
+                return validate_chain(status, Request::of(new).spec(), findings);
+            }
+            _ if fields
+                .entries()
+                .all(|(name, field)| name == Status::CONDITIONS.name() || field.is_blank()) =>
+            {
+                return;
+            }
+            _ => {
+                "non-condition status fields must be empty when denying or failing the PodCertificateRequest"
+            }
         };
         findings.invalid(status.at, Shown::Omitted, message);
     })
@@ -187,7 +214,8 @@ fn validate_chain(status: Cursor<'_, Status>, spec: &Spec, findings: &mut Findin
     let stub = x509::bytes(spec.json_at(Spec::STUB_PKCS10_REQUEST));
     let key = CertificateRequest::from_der(&stub).map(|stub| stub.public_key);
     let max_s = spec.max_expiration_seconds().unwrap_or(0);
-    let too_long = format!("leaf certificate lifetime must be <= spec.maxExpirationSeconds ({max_s})");
+    let too_long =
+        format!("leaf certificate lifetime must be <= spec.maxExpirationSeconds ({max_s})");
     let message = match &x509::certificates(chain.text().as_bytes())[..] {
         [] => "issued certificate chain must contain at least one certificate",
         [.., Err(X509Error::NoCertificate(_))] => {
@@ -196,7 +224,9 @@ fn validate_chain(status: Cursor<'_, Status>, spec: &Spec, findings: &mut Findin
         [Err(_), ..] => "leaf certificate does not parse as valid X.509",
         [.., Err(_)] => "intermediate certificate does not parse as valid X.509",
         [Ok(leaf), ..] => match leaf.not_after_s - leaf.not_before_s {
-            _ if key.as_ref() != Ok(&leaf.public_key) => "leaf certificate was not issued to the requested public key",
+            _ if key.as_ref() != Ok(&leaf.public_key) => {
+                "leaf certificate was not issued to the requested public key"
+            }
             ..HOUR_S => "leaf certificate lifetime must be >= 1 hour",
             lifetime_s if lifetime_s > max_s => &too_long,
             _ => return validate_times(status, leaf, findings),
@@ -207,18 +237,24 @@ fn validate_chain(status: Cursor<'_, Status>, spec: &Spec, findings: &mut Findin
 
 fn validate_times(status: Cursor<'_, Status>, leaf: &Certificate, findings: &mut Findings) {
     let seconds = |field: Cursor<'_, Time>| field.us().unwrap_or_default() / 1_000_000;
-    for (name, shown, wanted_s) in
-        [(Status::NOT_BEFORE, "NotBefore", leaf.not_before_s), (Status::NOT_AFTER, "NotAfter", leaf.not_after_s)]
-    {
+    for (name, shown, wanted_s) in [
+        (Status::NOT_BEFORE, "NotBefore", leaf.not_before_s),
+        (Status::NOT_AFTER, "NotAfter", leaf.not_after_s),
+    ] {
         let field = status.field(name);
         if field.require("must be present and consistent with the issued certificate", findings)
             && seconds(field) != wanted_s
         {
-            field.invalid(&format!("must be set to the {shown} time encoded in the leaf certificate"), findings);
+            field.invalid(
+                &format!("must be set to the {shown} time encoded in the leaf certificate"),
+                findings,
+            );
         }
     }
     let refresh = status.field(Status::BEGIN_REFRESH_AT);
-    if !refresh.require("must be present and in the range [notbefore+10min, notafter-10min]", findings) {
+    if !refresh
+        .require("must be present and in the range [notbefore+10min, notafter-10min]", findings)
+    {
         return;
     }
     if seconds(refresh) < leaf.not_before_s + REFRESH_MARGIN_S {

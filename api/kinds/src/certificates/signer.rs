@@ -23,18 +23,27 @@ pub(crate) fn validate_name(name: Cursor<'_, String>, findings: &mut Findings) {
     if !name.require("", findings) {
         return;
     }
-    let Some((domain, path)) = name.text().split_once('/').filter(|(_, path)| !path.contains('/')) else {
-        return name
-            .invalid("must be a fully qualified domain and path of the form 'example.com/signer-name'", findings);
+    let Some((domain, path)) = name.text().split_once('/').filter(|(_, path)| !path.contains('/'))
+    else {
+        return name.invalid(
+            "must be a fully qualified domain and path of the form 'example.com/signer-name'",
+            findings,
+        );
     };
-    for (part, rule) in [(domain, names::dns1123_label as names::NameRule), (path, names::dns1123_subdomain)] {
+    for (part, rule) in
+        [(domain, names::dns1123_label as names::NameRule), (path, names::dns1123_subdomain)]
+    {
         let fault = part.split('.').find_map(|label| Some((label, rule(label).pop()?)));
         if let Some((label, message)) = fault {
             findings.invalid(name.at, part, &format!("validating label {label:?}: {message}"));
         }
     }
     if !domain.contains('.') {
-        findings.invalid(name.at, domain, "should be a domain with at least two segments separated by dots");
+        findings.invalid(
+            name.at,
+            domain,
+            "should be a domain with at least two segments separated by dots",
+        );
     }
     name.max_bytes(NAME_BYTES_MAX, findings);
 }

@@ -42,7 +42,9 @@ pub static CERTIFICATE_SIGNING_REQUEST: Kind = Kind {
         },
         prepare_status,
         validate_create: |request| {
-            findings_at(request, Request::SPEC, |spec, findings| validate_spec(request, spec, findings))
+            findings_at(request, Request::SPEC, |spec, findings| {
+                validate_spec(request, spec, findings)
+            })
         },
         validate_status,
         ..strategy::STATUS_ONLY
@@ -55,7 +57,9 @@ pub static CERTIFICATE_SIGNING_REQUEST: Kind = Kind {
         column("Condition"),
     ],
     cells,
-    selectable: &[("spec.signerName", |request| Request::of(request).spec().signer_name().to_owned())],
+    selectable: &[("spec.signerName", |request| {
+        Request::of(request).spec().signer_name().to_owned()
+    })],
     name_rule: names::path_segment,
     ..Kind::BASE
 };
@@ -80,7 +84,10 @@ pub fn set_requester(request: &mut Value, user: &Value) {
 }
 
 fn conditions_mut(request: &mut Value) -> impl Iterator<Item = &mut Condition> {
-    Request::of_mut(request).get_mut(Request::STATUS).into_iter().flat_map(|status| status.each_mut(Status::CONDITIONS))
+    Request::of_mut(request)
+        .get_mut(Request::STATUS)
+        .into_iter()
+        .flat_map(|status| status.each_mut(Status::CONDITIONS))
 }
 
 /// Fills in the times that conditions leave out.
@@ -102,7 +109,8 @@ pub fn is(request: &Value, condition: &str) -> bool {
 fn prepare_status(new: &mut Value, old: &Value) {
     keep_all_but_status(new, old);
     let before = Request::of(old).status().conditions();
-    for condition in conditions_mut(new).filter(|condition| DECISIONS.contains(&condition.type_())) {
+    for condition in conditions_mut(new).filter(|condition| DECISIONS.contains(&condition.type_()))
+    {
         if let Some(decision) = before.condition(condition.type_()) {
             *condition = decision.clone();
         }
@@ -131,16 +139,24 @@ fn validate_conditions(new: &Value, old: &Value) -> Causes {
         let list = status.field(Status::CONDITIONS);
         for condition in list.items() {
             condition.field(Condition::TYPE).require("", findings);
-            let statuses = if FINAL.contains(&condition.type_()) { &["True"] } else { ConditionStatus::NAMES };
+            let statuses =
+                if FINAL.contains(&condition.type_()) { &["True"] } else { ConditionStatus::NAMES };
             condition.field(Condition::STATUS).required_one_of(statuses, findings);
         }
         if DECISIONS.iter().all(|kind| is(new, kind)) {
             let added = if is(old, "Denied") { "Approved" } else { "Denied" };
-            findings.invalid(list.at, added, "Approved and Denied conditions are mutually exclusive");
+            findings.invalid(
+                list.at,
+                added,
+                "Approved and Denied conditions are mutually exclusive",
+            );
         }
         list.unique_field(Condition::TYPE, findings);
         for kind in FINAL.iter().filter(|kind| is(old, kind) && !is(new, kind)) {
-            findings.forbidden(list.at, &format!("updates may not remove a condition of type {kind:?}"));
+            findings.forbidden(
+                list.at,
+                &format!("updates may not remove a condition of type {kind:?}"),
+            );
         }
     })
 }
@@ -156,7 +172,8 @@ fn validate_status(new: &Value, old: &Value) -> Causes {
         match Request::of(old).status().certificate() {
             before if before == certificate.text() => return,
             "" => {}
-            _ => findings.forbidden(certificate.at, "updates may not modify existing certificate content"),
+            _ => findings
+                .forbidden(certificate.at, "updates may not modify existing certificate content"),
         }
         if !certificate.is_blank() {
             validate_certificate(certificate, findings);
@@ -179,7 +196,8 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let mut states = vec![DECISIONS.into_iter().find(|kind| is(object, kind)).unwrap_or("Pending")];
     states.extend(is(object, "Failed").then_some("Failed"));
     states.extend((!request.status().certificate().is_empty()).then_some("Issued"));
-    let duration = spec.expiration_seconds().map(|seconds| time::human_duration(seconds * 1_000_000));
+    let duration =
+        spec.expiration_seconds().map(|seconds| time::human_duration(seconds * 1_000_000));
     vec![
         age(object, now_us),
         spec.signer_name().into(),

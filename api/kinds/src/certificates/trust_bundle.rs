@@ -37,15 +37,26 @@ pub static CLUSTER_TRUST_BUNDLE: Kind = Kind {
         ..Strategy::PLAIN
     },
     columns: &[column("SignerName")],
-    cells: |bundle, _| vec![ClusterTrustBundle::of(bundle).spec().text(Spec::SIGNER_NAME).unwrap_or("<none>").into()],
-    selectable: &[("spec.signerName", |bundle| ClusterTrustBundle::of(bundle).spec().signer_name().to_owned())],
+    cells: |bundle, _| {
+        vec![
+            ClusterTrustBundle::of(bundle)
+                .spec()
+                .text(Spec::SIGNER_NAME)
+                .unwrap_or("<none>")
+                .into(),
+        ]
+    },
+    selectable: &[("spec.signerName", |bundle| {
+        ClusterTrustBundle::of(bundle).spec().signer_name().to_owned()
+    })],
     name_rule: names::path_segment,
     ..Kind::BASE
 };
 
 fn validate(bundle: &Value) -> Causes {
     findings_at(bundle, ClusterTrustBundle::SPEC, |spec, findings| {
-        let (name, signer) = (ClusterTrustBundle::of(bundle).metadata().name(), spec.field(Spec::SIGNER_NAME));
+        let (name, signer) =
+            (ClusterTrustBundle::of(bundle).metadata().name(), spec.field(Spec::SIGNER_NAME));
         if !name.is_empty() {
             findings.names(Path::root("metadata.name"), name, name_faults(name, signer.text()));
         }
@@ -59,12 +70,17 @@ fn validate(bundle: &Value) -> Causes {
 /// The name of a bundle begins with that of its signer.
 pub(crate) fn name_faults(name: &str, signer: &str) -> Vec<String> {
     if signer.is_empty() && name.contains(':') {
-        return vec!["ClusterTrustBundle without signer name must not have \":\" in its name".to_owned()];
+        return vec![
+            "ClusterTrustBundle without signer name must not have \":\" in its name".to_owned(),
+        ];
     }
-    let prefix = if signer.is_empty() { String::new() } else { format!("{}:", signer.replace('/', ":")) };
+    let prefix =
+        if signer.is_empty() { String::new() } else { format!("{}:", signer.replace('/', ":")) };
     match name.strip_prefix(&prefix) {
         Some(rest) => names::dns1123_subdomain(rest),
-        None => vec![format!("ClusterTrustBundle for signerName {signer} must be named with prefix {prefix}")],
+        None => vec![format!(
+            "ClusterTrustBundle for signerName {signer} must be named with prefix {prefix}"
+        )],
     }
 }
 
@@ -79,7 +95,9 @@ fn validate_anchors(pem: Cursor<'_, String>, findings: &mut Findings) {
     let mut seen = BTreeMap::new();
     for (index, anchor) in anchors.into_iter().enumerate() {
         let message = match anchor {
-            Err(X509Error::NoCertificate(label)) => format!("entry {index} has bad block type: {label}"),
+            Err(X509Error::NoCertificate(label)) => {
+                format!("entry {index} has bad block type: {label}")
+            }
             Err(_) => format!("entry {index} does not parse as X.509"),
             Ok(anchor) if !anchor.is_ca => format!("entry {index} does not have the CA bit set"),
             Ok(anchor) => match seen.insert(anchor.der, index) {

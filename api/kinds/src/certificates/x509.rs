@@ -9,7 +9,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use x509_parser::oid_registry::OID_SIG_ED25519;
 use x509_parser::pem::Pem;
-use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate, X509CertificationRequest};
+use x509_parser::prelude::{
+    FromDer, GeneralName, ParsedExtension, X509Certificate, X509CertificationRequest,
+};
 use x509_parser::public_key::PublicKey;
 
 /// The content of a field of bytes, which JSON holds in base64.
@@ -30,7 +32,9 @@ pub enum X509Error {
     #[error("x509: malformed data")]
     Malformed,
     /// The request is not signed by its own key, or not by a known algorithm.
-    #[error("x509: invalid signature, or a key other than RSA (2048 to 8192 bits), ECDSA (P-256, P-384) and Ed25519")]
+    #[error(
+        "x509: invalid signature, or a key other than RSA (2048 to 8192 bits), ECDSA (P-256, P-384) and Ed25519"
+    )]
     Signature,
 }
 
@@ -78,30 +82,40 @@ pub struct CertificateRequest {
 impl CertificateRequest {
     /// The request in a CertificateSigningRequest.
     pub fn of(object: &Value) -> Result<Self, X509Error> {
-        let pem = bytes(CertificateSigningRequest::of(object).spec().json_at(CertificateSigningRequestSpec::REQUEST));
+        let pem = bytes(
+            CertificateSigningRequest::of(object)
+                .spec()
+                .json_at(CertificateSigningRequestSpec::REQUEST),
+        );
         match Pem::iter_from_buffer(&pem).next() {
             // The parser keeps the first word of a label.
-            Some(Ok(block)) if block.label.starts_with("CERTIFICATE") => Self::from_der(&block.contents),
+            Some(Ok(block)) if block.label.starts_with("CERTIFICATE") => {
+                Self::from_der(&block.contents)
+            }
             _ => Err(X509Error::NoRequest),
         }
     }
 
     /// Parses a request, and verifies its signature.
     pub fn from_der(der: &[u8]) -> Result<Self, X509Error> {
-        let (_, request) = X509CertificationRequest::from_der(der).map_err(|_| X509Error::Malformed)?;
+        let (_, request) =
+            X509CertificationRequest::from_der(der).map_err(|_| X509Error::Malformed)?;
         request.verify_signature().map_err(|_| X509Error::Signature)?;
         let info = &request.certification_request_info;
         let text = |attribute: &x509_parser::x509::AttributeTypeAndValue<'_>| {
             attribute.as_str().map(str::to_owned).map_err(|_| X509Error::Malformed)
         };
-        let mut common_names = info.subject.iter_common_name().map(text).collect::<Result<Vec<_>, _>>()?;
+        let mut common_names =
+            info.subject.iter_common_name().map(text).collect::<Result<Vec<_>, _>>()?;
         // Of several, an approver and an authenticator might each read another one.
         if common_names.len() > 1 {
             return Err(X509Error::Malformed);
         }
-        let names = request.requested_extensions().into_iter().flatten().flat_map(|extension| match extension {
-            ParsedExtension::SubjectAlternativeName(names) => names.general_names.as_slice(),
-            _ => &[],
+        let names = request.requested_extensions().into_iter().flatten().flat_map(|extension| {
+            match extension {
+                ParsedExtension::SubjectAlternativeName(names) => names.general_names.as_slice(),
+                _ => &[],
+            }
         });
         Ok(Self {
             subject: info.subject.as_raw().to_vec(),
@@ -168,7 +182,8 @@ fn certificate(block: Pem) -> Result<Certificate, X509Error> {
     if block.label != "CERTIFICATE" {
         return Err(X509Error::NoCertificate(block.label));
     }
-    let (_, parsed) = X509Certificate::from_der(&block.contents).map_err(|_| X509Error::Malformed)?;
+    let (_, parsed) =
+        X509Certificate::from_der(&block.contents).map_err(|_| X509Error::Malformed)?;
     Ok(Certificate {
         der: block.contents.clone(),
         public_key: parsed.public_key().raw.to_vec(),

@@ -17,7 +17,10 @@ pub static COMPONENT_STATUS: Kind = Kind {
     verbs: &["get", "list"],
     columns: &[column("Status"), column("Message"), column("Error")],
     cells: |component, _| {
-        let health = ComponentStatus::of(component).conditions().first().unwrap_or(ComponentCondition::absent());
+        let health = ComponentStatus::of(component)
+            .conditions()
+            .first()
+            .unwrap_or(ComponentCondition::absent());
         let status = if health.status() == "True" { "Healthy" } else { "Unhealthy" };
         vec![status.into(), health.message().into(), health.error().into()]
     },

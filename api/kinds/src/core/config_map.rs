@@ -60,7 +60,10 @@ fn validate(object: &Value) -> Causes {
 }
 
 /// Findings about the keys of data in base64. Returns how many bytes the values stand for.
-pub(super) fn validate_binary_data(data: Cursor<'_, MapOf<String>>, findings: &mut Findings) -> usize {
+pub(super) fn validate_binary_data(
+    data: Cursor<'_, MapOf<String>>,
+    findings: &mut Findings,
+) -> usize {
     let mut bytes = 0;
     for (key, value) in data.entries() {
         findings.names(value.at, key, names::config_key(key));
@@ -109,7 +112,10 @@ mod tests {
             json!({"data": {"a": "x"}, "binaryData": {"a": "eA=="}}),
             &["data[a]: Invalid value: \"a\": duplicate of key present in binaryData"],
         );
-        check(json!({"data": {"..a": "x"}}), &["data[..a]: Invalid value: \"..a\": must not start with '..'"]);
+        check(
+            json!({"data": {"..a": "x"}}),
+            &["data[..a]: Invalid value: \"..a\": must not start with '..'"],
+        );
         check(json!({"data": {"a": "x".repeat(DATA_BYTES_MAX)}}), &[]);
         check(
             json!({"data": {"a": "x".repeat(DATA_BYTES_MAX + 1)}}),

@@ -67,7 +67,11 @@ fn validate(object: &Value) -> Causes {
             for port in ports.items() {
                 port_name(port.field(EndpointPort::NAME), ports.len(), findings);
                 check_port_number(port.field(EndpointPort::PORT), findings);
-                protocols(port.field(EndpointPort::PROTOCOL), port.field(EndpointPort::APP_PROTOCOL), findings);
+                protocols(
+                    port.field(EndpointPort::PROTOCOL),
+                    port.field(EndpointPort::APP_PROTOCOL),
+                    findings,
+                );
             }
         }
     })
@@ -92,7 +96,11 @@ pub(super) fn port_name(name: Cursor<'_, String>, ports: usize, findings: &mut F
 }
 
 /// Findings about the protocols of a port.
-pub(super) fn protocols(transport: Cursor<'_, Protocol>, application: Cursor<'_, String>, findings: &mut Findings) {
+pub(super) fn protocols(
+    transport: Cursor<'_, Protocol>,
+    application: Cursor<'_, String>,
+    findings: &mut Findings,
+) {
     transport.required_known(findings);
     if application.is_set() {
         application.name(names::qualified_name, findings);
@@ -112,13 +120,19 @@ pub(crate) fn endpoint_ip(ip: &str, at: Path<'_>, findings: &mut Findings) {
     }
     let (link_local, multicast) = match address {
         std::net::IpAddr::V4(v4) => (v4.is_link_local(), v4.octets()[..3] == [224, 0, 0]),
-        std::net::IpAddr::V6(v6) => (v6.is_unicast_link_local(), v6.segments()[0] & 0xff0f == 0xff02),
+        std::net::IpAddr::V6(v6) => {
+            (v6.is_unicast_link_local(), v6.segments()[0] & 0xff0f == 0xff02)
+        }
     };
     if link_local {
         findings.invalid(at, ip, "may not be in the link-local range (169.254.0.0/16, fe80::/10)");
     }
     if multicast {
-        findings.invalid(at, ip, "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)");
+        findings.invalid(
+            at,
+            ip,
+            "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)",
+        );
     }
 }
 
@@ -135,7 +149,9 @@ fn shown(object: &Value) -> String {
         }
         for port in subset.ports() {
             let port = port.port().unwrap_or(0);
-            let joined = |ip: &str| if ip.contains(':') { format!("[{ip}]:{port}") } else { format!("{ip}:{port}") };
+            let joined = |ip: &str| {
+                if ip.contains(':') { format!("[{ip}]:{port}") } else { format!("{ip}:{port}") }
+            };
             all.extend(addresses().map(joined));
         }
     }
@@ -159,11 +175,18 @@ mod tests {
     #[test]
     fn endpoints_are_judged_as_kubernetes_judges_them() {
         let check = |subset: Value, expected: &[&str]| {
-            let found: Vec<String> = validate(&json!({"subsets": [subset]})).iter().map(ToString::to_string).collect();
+            let found: Vec<String> =
+                validate(&json!({"subsets": [subset]})).iter().map(ToString::to_string).collect();
             assert_eq!(found, expected);
         };
-        check(json!({"addresses": [{"ip": "10.0.0.1"}], "ports": [{"port": 80, "protocol": "TCP"}]}), &[]);
-        check(json!({}), &["subsets[0]: Required value: must specify `addresses` or `notReadyAddresses`"]);
+        check(
+            json!({"addresses": [{"ip": "10.0.0.1"}], "ports": [{"port": 80, "protocol": "TCP"}]}),
+            &[],
+        );
+        check(
+            json!({}),
+            &["subsets[0]: Required value: must specify `addresses` or `notReadyAddresses`"],
+        );
         check(
             json!({"addresses": [{"ip": "127.0.0.1"}]}),
             &[

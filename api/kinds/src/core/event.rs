@@ -19,7 +19,12 @@ pub static EVENT: Kind = Kind {
     singular: "event",
     short_names: &["ev"],
     schema: "io.k8s.api.core.v1.Event",
-    strategy: Strategy { default: core_defaults, validate, create_on_update: true, ..Strategy::PLAIN },
+    strategy: Strategy {
+        default: core_defaults,
+        validate,
+        create_on_update: true,
+        ..Strategy::PLAIN
+    },
     name_cell: None,
     columns: &[
         column("Last Seen"),
@@ -36,12 +41,20 @@ pub static EVENT: Kind = Kind {
     cells,
     selectable: &[
         ("involvedObject.kind", |event| Event::of(event).involved_object().kind().to_owned()),
-        ("involvedObject.namespace", |event| Event::of(event).involved_object().namespace().to_owned()),
+        ("involvedObject.namespace", |event| {
+            Event::of(event).involved_object().namespace().to_owned()
+        }),
         ("involvedObject.name", |event| Event::of(event).involved_object().name().to_owned()),
         ("involvedObject.uid", |event| Event::of(event).involved_object().uid().to_owned()),
-        ("involvedObject.apiVersion", |event| Event::of(event).involved_object().api_version().to_owned()),
-        ("involvedObject.resourceVersion", |event| Event::of(event).involved_object().resource_version().to_owned()),
-        ("involvedObject.fieldPath", |event| Event::of(event).involved_object().field_path().to_owned()),
+        ("involvedObject.apiVersion", |event| {
+            Event::of(event).involved_object().api_version().to_owned()
+        }),
+        ("involvedObject.resourceVersion", |event| {
+            Event::of(event).involved_object().resource_version().to_owned()
+        }),
+        ("involvedObject.fieldPath", |event| {
+            Event::of(event).involved_object().field_path().to_owned()
+        }),
         ("reason", |event| Event::of(event).reason().to_owned()),
         ("reportingComponent", |event| Event::of(event).reporting_component().to_owned()),
         ("source", |event| component(Event::of(event)).to_owned()),
@@ -58,7 +71,9 @@ pub static EVENTS_K8S_IO_EVENT: Kind = Kind {
     strategy: Strategy {
         default: new_form_defaults,
         validate: |event| {
-            findings_of(&core_form(event), |event, findings| validate_fields(event, NEW_CONTROLLER, findings))
+            findings_of(&core_form(event), |event, findings| {
+                validate_fields(event, NEW_CONTROLLER, findings)
+            })
         },
         validate_create: validate_new_form,
         validate_update: validate_new_form_update,
@@ -71,7 +86,9 @@ pub static EVENTS_K8S_IO_EVENT: Kind = Kind {
         ("regarding.name", |event| NewEvent::of(event).regarding().name().to_owned()),
         ("regarding.uid", |event| NewEvent::of(event).regarding().uid().to_owned()),
         ("regarding.apiVersion", |event| NewEvent::of(event).regarding().api_version().to_owned()),
-        ("regarding.resourceVersion", |event| NewEvent::of(event).regarding().resource_version().to_owned()),
+        ("regarding.resourceVersion", |event| {
+            NewEvent::of(event).regarding().resource_version().to_owned()
+        }),
         ("regarding.fieldPath", |event| NewEvent::of(event).regarding().field_path().to_owned()),
         ("reason", |event| NewEvent::of(event).reason().to_owned()),
         ("reportingController", |event| NewEvent::of(event).reporting_controller().to_owned()),
@@ -116,7 +133,11 @@ fn core_defaults(event: &mut Value) {
 /// The same of the events.k8s.io form.
 fn new_form_defaults(event: &mut Value) {
     let event = NewEvent::of_mut(event);
-    for field in [NewEvent::DEPRECATED_FIRST_TIMESTAMP, NewEvent::DEPRECATED_LAST_TIMESTAMP, NewEvent::EVENT_TIME] {
+    for field in [
+        NewEvent::DEPRECATED_FIRST_TIMESTAMP,
+        NewEvent::DEPRECATED_LAST_TIMESTAMP,
+        NewEvent::EVENT_TIME,
+    ] {
         event.set_default(field, Null);
     }
     event.entry(NewEvent::DEPRECATED_SOURCE);
@@ -155,7 +176,9 @@ fn rename<Source: View, Target: View>(
 }
 
 fn validate(event: &Value) -> Causes {
-    findings_of(event, |event, findings| validate_fields(event, Event::REPORTING_COMPONENT.name(), findings))
+    findings_of(event, |event, findings| {
+        validate_fields(event, Event::REPORTING_COMPONENT.name(), findings)
+    })
 }
 
 /// `controller` is what the form of the request calls the reporting component.
@@ -178,7 +201,9 @@ fn validate_fields(event: Cursor<'_, Event>, controller: &str, findings: &mut Fi
     let controller = event.field(Event::REPORTING_COMPONENT).shown_at(Path::root(controller));
     controller.require("", findings);
     controller.name(names::qualified_name, findings);
-    for part in [Event::REPORTING_INSTANCE, Event::ACTION, Event::REASON].map(|part| event.field(part)) {
+    for part in
+        [Event::REPORTING_INSTANCE, Event::ACTION, Event::REASON].map(|part| event.field(part))
+    {
         part.require("", findings);
         max_bytes(part, PART_BYTES_MAX, findings);
     }
@@ -198,13 +223,20 @@ fn validate_new_form(event: &Value) -> Causes {
         event.field(Event::EVENT_TIME).require("", findings);
         let kind = event.type_();
         if !["Normal", "Warning"].contains(&kind) {
-            findings.invalid(event.at.child(Event::TYPE), "", &format!("has invalid value: {kind}"));
+            findings.invalid(
+                event.at.child(Event::TYPE),
+                "",
+                &format!("has invalid value: {kind}"),
+            );
         }
         for (name, is_set) in [
             (Event::FIRST_TIMESTAMP.name(), event.first_timestamp().is_present()),
             (Event::LAST_TIMESTAMP.name(), event.last_timestamp().is_present()),
             (Event::COUNT.name(), event.count().unwrap_or(0) != 0),
-            (Event::SOURCE.name(), !event.source().component().is_empty() || !event.source().host().is_empty()),
+            (
+                Event::SOURCE.name(),
+                !event.source().component().is_empty() || !event.source().host().is_empty(),
+            ),
         ] {
             if is_set {
                 findings.invalid(Path::root(name), "", "needs to be unset");
@@ -267,9 +299,10 @@ fn cells(event: &Value, now_us: i64) -> Vec<Cell> {
     let first = ago(event.first_timestamp().present().unwrap_or(event.event_time()));
     let (last, count) = match event.series().present() {
         Some(series) => (ago(series.last_observed_time()), series.count().unwrap_or(0)),
-        None => {
-            (event.last_timestamp().present().map_or_else(|| first.clone(), ago), event.count().unwrap_or(0).max(1))
-        }
+        None => (
+            event.last_timestamp().present().map_or_else(|| first.clone(), ago),
+            event.count().unwrap_or(0).max(1),
+        ),
     };
     let kind = regarding.kind().to_lowercase();
     let object = match regarding.name() {

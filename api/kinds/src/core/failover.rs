@@ -79,7 +79,9 @@ mod tests {
 
     #[test]
     fn the_time_has_a_unit_and_is_from_15_s_to_a_day() {
-        for (text, shown) in [("15s", "15s"), ("1m30s", "90s"), ("15500ms", "15.5s"), ("24h", "86400s")] {
+        for (text, shown) in
+            [("15s", "15s"), ("1m30s", "90s"), ("15500ms", "15.5s"), ("24h", "86400s")]
+        {
             let failover = Failover::parse(text).expect(text);
             assert_eq!((&*failover.to_string(), Failover::parse(shown)), (shown, Some(failover)));
         }

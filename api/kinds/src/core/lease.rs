@@ -24,7 +24,9 @@ pub static LEASE: Kind = Kind {
         ..Strategy::PLAIN
     },
     columns: &[column("Holder"), column("Age")],
-    cells: |object, now_us| vec![Lease::of(object).spec().holder_identity().into(), age(object, now_us)],
+    cells: |object, now_us| {
+        vec![Lease::of(object).spec().holder_identity().into(), age(object, now_us)]
+    },
     ..Kind::BASE
 };
 
@@ -39,7 +41,11 @@ fn drop_coordination(lease: &mut Value) {
 fn validate(object: &Value) -> Causes {
     findings_of::<Lease>(object, |lease, findings| {
         let spec = lease.field(Lease::SPEC);
-        spec.field(LeaseSpec::LEASE_DURATION_SECONDS).within(1.., "must be greater than 0", findings);
+        spec.field(LeaseSpec::LEASE_DURATION_SECONDS).within(
+            1..,
+            "must be greater than 0",
+            findings,
+        );
         spec.field(LeaseSpec::LEASE_TRANSITIONS).non_negative(findings);
     })
 }

@@ -68,16 +68,29 @@ fn validate(object: &Value) -> Causes {
             if !seen.insert(kind) {
                 findings.duplicate(at, kind);
             }
-            let check_name = if matches!(kind, "Pod" | "Container") { container_resource } else { resource_name };
+            let check_name = if matches!(kind, "Pod" | "Container") {
+                container_resource
+            } else {
+                resource_name
+            };
             for list in LISTS.into_iter().filter(|list| is_allowed(&limit, *list)) {
-                limit.field(list).entries().for_each(|(name, amount)| check_name(name, amount.at, findings));
+                limit
+                    .field(list)
+                    .entries()
+                    .for_each(|(name, amount)| check_name(name, amount.at, findings));
             }
-            for list in LISTS.into_iter().filter(|list| !is_allowed(&limit, *list) && !limit.get(*list).is_empty()) {
-                findings.forbidden(limit.at.child(list), "may not be specified when `type` is 'Pod'");
-            }
-            if kind == "PersistentVolumeClaim" && ![MIN, MAX].iter().any(|list| limit.get(*list).contains_key(STORAGE))
+            for list in LISTS
+                .into_iter()
+                .filter(|list| !is_allowed(&limit, *list) && !limit.get(*list).is_empty())
             {
-                let message = "either minimum or maximum storage value is required, but neither was provided";
+                findings
+                    .forbidden(limit.at.child(list), "may not be specified when `type` is 'Pod'");
+            }
+            if kind == "PersistentVolumeClaim"
+                && ![MIN, MAX].iter().any(|list| limit.get(*list).contains_key(STORAGE))
+            {
+                let message =
+                    "either minimum or maximum storage value is required, but neither was provided";
                 findings.required(limit.at.field("limits"), message);
             }
             order(limit, findings);
@@ -87,7 +100,10 @@ fn validate(object: &Value) -> Causes {
 
 fn type_name(name: &str) -> Vec<String> {
     let mut messages = names::qualified_name(name);
-    if messages.is_empty() && !name.contains('/') && !["Pod", "Container", "PersistentVolumeClaim"].contains(&name) {
+    if messages.is_empty()
+        && !name.contains('/')
+        && !["Pod", "Container", "PersistentVolumeClaim"].contains(&name)
+    {
         messages.push("must be a standard limit type or fully qualified".to_owned());
     }
     messages
@@ -102,38 +118,75 @@ fn is_allowed(limit: &LimitRangeItem, list: Amounts) -> bool {
 fn order(limit: Cursor<'_, LimitRangeItem>, findings: &mut Findings) {
     let known: BTreeSet<&str> = LISTS.iter().flat_map(|list| limit.get(*list).keys()).collect();
     for name in known {
-        let amount = |list: Amounts| if is_allowed(&limit, list) { limit.get(list).at(name) } else { Amount::absent() };
+        let amount = |list: Amounts| {
+            if is_allowed(&limit, list) { limit.get(list).at(name) } else { Amount::absent() }
+        };
         // The smaller and the larger amount, then the path and the value of the finding. Of a default, Kubernetes shows the bound
         // that it breaks.
         for (small, large, at, shown, message) in [
             (MIN, MAX, MIN, MIN, "min value {} is greater than max value {}"),
-            (MIN, REQUEST, REQUEST, REQUEST, "min value {} is greater than default request value {}"),
-            (REQUEST, MAX, REQUEST, REQUEST, "default request value {} is greater than max value {}"),
-            (REQUEST, DEFAULT, REQUEST, REQUEST, "default request value {} is greater than default limit value {}"),
+            (
+                MIN,
+                REQUEST,
+                REQUEST,
+                REQUEST,
+                "min value {} is greater than default request value {}",
+            ),
+            (
+                REQUEST,
+                MAX,
+                REQUEST,
+                REQUEST,
+                "default request value {} is greater than max value {}",
+            ),
+            (
+                REQUEST,
+                DEFAULT,
+                REQUEST,
+                REQUEST,
+                "default request value {} is greater than default limit value {}",
+            ),
             (MIN, DEFAULT, DEFAULT, MIN, "min value {} is greater than default value {}"),
             (DEFAULT, MAX, DEFAULT, MAX, "default value {} is greater than max value {}"),
         ] {
-            let (Some(less), Some(more)) = (amount(small).quantity(), amount(large).quantity()) else { continue };
+            let (Some(less), Some(more)) = (amount(small).quantity(), amount(large).quantity())
+            else {
+                continue;
+            };
             if less > more {
-                let message = message.replacen("{}", &less.to_string(), 1).replacen("{}", &more.to_string(), 1);
+                let message = message.replacen("{}", &less.to_string(), 1).replacen(
+                    "{}",
+                    &more.to_string(),
+                    1,
+                );
                 findings.invalid(limit.at.child(at).key(name), amount(shown).json(), &message);
             }
         }
-        if let Some(ratio) = amount(RATIO).quantity().filter(|ratio| *ratio < Quantity::from_value(1)) {
-            limit.field(RATIO).key(name).invalid(&format!("ratio {ratio} is less than 1"), findings);
+        if let Some(ratio) =
+            amount(RATIO).quantity().filter(|ratio| *ratio < Quantity::from_value(1))
+        {
+            limit
+                .field(RATIO)
+                .key(name)
+                .invalid(&format!("ratio {ratio} is less than 1"), findings);
         }
-        if let [Some(ratio), Some(min), Some(max)] = [RATIO, MIN, MAX].map(|list| amount(list).quantity()) {
+        if let [Some(ratio), Some(min), Some(max)] =
+            [RATIO, MIN, MAX].map(|list| amount(list).quantity())
+        {
             let widest = approximate(max) / approximate(min);
             if approximate(ratio) > widest {
                 let message = format!("ratio {ratio} is greater than max/min = {widest:.6}");
                 limit.field(RATIO).key(name).invalid(&message, findings);
             }
         }
-        if let [Some(default), Some(request)] = [DEFAULT, REQUEST].map(|list| amount(list).quantity())
+        if let [Some(default), Some(request)] =
+            [DEFAULT, REQUEST].map(|list| amount(list).quantity())
             && default != request
             && !may_overcommit(name)
         {
-            let message = format!("default value {default} must equal to defaultRequest value {request} in {name}");
+            let message = format!(
+                "default value {default} must equal to defaultRequest value {request} in {name}"
+            );
             limit.field(REQUEST).key(name).invalid(&message, findings);
         }
     }
@@ -141,7 +194,11 @@ fn order(limit: Cursor<'_, LimitRangeItem>, findings: &mut Findings) {
 
 /// To a thousandth, unless the amount is too large for that.
 fn approximate(amount: Quantity) -> f64 {
-    if amount.value() < i64::MAX / 1000 { amount.milli() as f64 / 1000.0 } else { amount.value() as f64 }
+    if amount.value() < i64::MAX / 1000 {
+        amount.milli() as f64 / 1000.0
+    } else {
+        amount.value() as f64
+    }
 }
 
 #[cfg(test)]
@@ -152,7 +209,8 @@ mod tests {
 
     #[test]
     fn what_is_not_said_follows_from_what_is() {
-        let mut limit = json!({"type": "Container", "max": {"cpu": "2000m"}, "min": {"memory": "64Mi"}});
+        let mut limit =
+            json!({"type": "Container", "max": {"cpu": "2000m"}, "min": {"memory": "64Mi"}});
         set_defaults(LimitRangeItem::of_mut(&mut limit));
         assert_eq!(limit["default"], json!({"cpu": "2"}));
         assert_eq!(limit["defaultRequest"], json!({"cpu": "2", "memory": "64Mi"}));
@@ -161,14 +219,18 @@ mod tests {
     #[test]
     fn amounts_may_not_contradict_each_other() {
         let check = |limit: Value, expected: &[&str]| {
-            let found: Vec<String> =
-                validate(&json!({"spec": {"limits": [limit]}})).iter().map(ToString::to_string).collect();
+            let found: Vec<String> = validate(&json!({"spec": {"limits": [limit]}}))
+                .iter()
+                .map(ToString::to_string)
+                .collect();
             assert_eq!(found, expected);
         };
         check(json!({"type": "Container", "max": {"cpu": "2"}, "min": {"cpu": "1"}}), &[]);
         check(
             json!({"type": "Container", "max": {"cpu": "1"}, "min": {"cpu": "2"}}),
-            &["spec.limits[0].min[cpu]: Invalid value: \"2\": min value 2 is greater than max value 1"],
+            &[
+                "spec.limits[0].min[cpu]: Invalid value: \"2\": min value 2 is greater than max value 1",
+            ],
         );
         check(
             json!({"type": "Pod", "default": {"cpu": "1"}}),

@@ -13,7 +13,8 @@ use crate::validation::{Cursor, findings_at, findings_of};
 use crate::{Causes, Kind, Scope, Strategy, names};
 
 /// The namespaces of every cluster, created at its start and again when they are deleted.
-pub const OF_EVERY_CLUSTER: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
+pub const OF_EVERY_CLUSTER: [&str; 4] =
+    ["default", "kube-system", "kube-public", "kube-node-lease"];
 
 /// Namespace.
 pub static NAMESPACE: Kind = Kind {
@@ -24,7 +25,12 @@ pub static NAMESPACE: Kind = Kind {
     scope: Scope::Cluster,
     schema: "io.k8s.api.core.v1.Namespace",
     subresources: &[
-        Subresource { name: "finalize", kind: "Namespace", group_version: None, verbs: &["update"] },
+        Subresource {
+            name: "finalize",
+            kind: "Namespace",
+            group_version: None,
+            verbs: &["update"],
+        },
         status("Namespace"),
     ],
     verbs: &["create", "delete", "get", "list", "patch", "update", "watch"],
@@ -99,7 +105,10 @@ fn finalizer(name: Cursor<'_, String>, findings: &mut Findings) {
 fn validate_status(new: &Value, _old: &Value) -> Causes {
     findings_of::<Namespace>(new, |namespace, findings| {
         let (expected, message) = if namespace.metadata().deletion_timestamp().is_present() {
-            (NamespacePhase::Terminating, "may only be 'Terminating' if `deletionTimestamp` is not empty")
+            (
+                NamespacePhase::Terminating,
+                "may only be 'Terminating' if `deletionTimestamp` is not empty",
+            )
         } else {
             (NamespacePhase::Active, "may only be 'Active' if `deletionTimestamp` is empty")
         };
@@ -123,7 +132,8 @@ mod tests {
         assert_eq!(object["metadata"]["labels"], json!({"kubernetes.io/metadata.name": "a"}));
         assert_eq!(object["spec"]["finalizers"], json!(["kubernetes"]));
         assert_eq!(object["status"]["phase"], "Active");
-        let mut new = json!({"metadata": {"name": "a"}, "spec": {}, "status": {"phase": "Terminating"}});
+        let mut new =
+            json!({"metadata": {"name": "a"}, "spec": {}, "status": {"phase": "Terminating"}});
         (NAMESPACE.strategy.prepare_update)(&mut new, &object);
         assert_eq!(new["spec"], object["spec"]);
         assert_eq!(new["status"], object["status"]);

@@ -4,7 +4,9 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use api_json::Value;
-use api_types::core::{Node, NodeAddress, NodeCondition, NodeSpec, NodeStatus, NodeSystemInfo, Taint};
+use api_types::core::{
+    Node, NodeAddress, NodeCondition, NodeSpec, NodeStatus, NodeSystemInfo, Taint,
+};
 use api_types::meta::ObjectMeta;
 use api_types::{Amount, ConditionStatus, Field, ListOf, MapOf, View};
 use ipnet::IpNet;
@@ -71,12 +73,17 @@ pub static NODE: Kind = Kind {
         wide("Container-Runtime"),
     ],
     cells,
-    selectable: &[("spec.unschedulable", |node| (Node::of(node).spec().unschedulable() == Some(true)).to_string())],
+    selectable: &[("spec.unschedulable", |node| {
+        (Node::of(node).spec().unschedulable() == Some(true)).to_string()
+    })],
     ..Kind::BASE
 };
 
 const GATED: GatedFields = &[
-    (Gate::InPlacePodVerticalScalingSchedulerPreemption, &[fields![Node::SPEC, NodeSpec::POD_PREEMPTION_POLICY]]),
+    (
+        Gate::InPlacePodVerticalScalingSchedulerPreemption,
+        &[fields![Node::SPEC, NodeSpec::POD_PREEMPTION_POLICY]],
+    ),
     (
         Gate::KubeletInUserNamespace,
         &[fields![Node::STATUS, NodeStatus::NODE_INFO, NodeSystemInfo::RUNNING_IN_USER_NAMESPACE]],
@@ -90,7 +97,8 @@ const TAINTS_ANNOTATION: &str = "scheduler.alpha.kubernetes.io/taints";
 const AVOID_ANNOTATION: &str = "scheduler.alpha.kubernetes.io/preferAvoidPods";
 const FEATURE_NAME_BYTES_MAX: usize = 253;
 
-const RESOURCES: [Field<NodeStatus, MapOf<Amount>>; 2] = [NodeStatus::CAPACITY, NodeStatus::ALLOCATABLE];
+const RESOURCES: [Field<NodeStatus, MapOf<Amount>>; 2] =
+    [NodeStatus::CAPACITY, NodeStatus::ALLOCATABLE];
 
 fn warnings(spec: Cursor<'_, NodeSpec>) -> Vec<String> {
     let mut warnings = Warnings::default();
@@ -98,7 +106,10 @@ fn warnings(spec: Cursor<'_, NodeSpec>) -> Vec<String> {
         warnings.at(source.at, "the feature is removed");
     }
     if !spec.external_id().is_empty() {
-        warnings.at(spec.at.child(NodeSpec::EXTERNAL_ID), "this field is deprecated, and is unused by Kubernetes");
+        warnings.at(
+            spec.at.child(NodeSpec::EXTERNAL_ID),
+            "this field is deprecated, and is unused by Kubernetes",
+        );
     }
     for range in spec.field(NodeSpec::POD_CIDRS).items() {
         warnings.cidr(range.text(), range.at);
@@ -141,12 +152,16 @@ fn validate(node: &Value) -> Causes {
         declared_features(status.field(NodeStatus::DECLARED_FEATURES), findings);
         let networks = spec.field(NodeSpec::POD_CIDRS);
         networks.items().for_each(|network| network.name(names::legacy_cidr, findings));
-        let families = |v6: bool| networks.iter().filter(|network| network.contains(':') == v6).count();
-        let unreadable =
-            networks.iter().find(|network| network.parse::<IpNet>().is_err()).filter(|_| networks.len() > 1);
+        let families =
+            |v6: bool| networks.iter().filter(|network| network.contains(':') == v6).count();
+        let unreadable = networks
+            .iter()
+            .find(|network| network.parse::<IpNet>().is_err())
+            .filter(|_| networks.len() > 1);
         if let Some(network) = unreadable {
-            let message =
-                format!("invalid PodCIDRs. failed to check with dual stack with error:invalid CIDR address: {network}");
+            let message = format!(
+                "invalid PodCIDRs. failed to check with dual stack with error:invalid CIDR address: {network}"
+            );
             findings.internal(networks.at, &message);
         }
         if families(true) > 1 || families(false) > 1 || unreadable.is_some() {
@@ -158,8 +173,14 @@ fn validate(node: &Value) -> Causes {
 /// Kubernetes checks the swap of a node when the node is created, and not in its status.
 fn validate_create(node: &Value) -> Causes {
     findings_of::<Node>(node, |node, findings| {
-        if let Some(capacity) = node.status().node_info().swap().capacity().filter(|capacity| *capacity <= 0) {
-            findings.invalid(Path::root("metadata.nodeSwapStatus.capacity"), capacity, "must be greater than zero");
+        if let Some(capacity) =
+            node.status().node_info().swap().capacity().filter(|capacity| *capacity <= 0)
+        {
+            findings.invalid(
+                Path::root("metadata.nodeSwapStatus.capacity"),
+                capacity,
+                "must be greater than zero",
+            );
         }
     })
 }
@@ -191,7 +212,8 @@ fn declared_features(features: Cursor<'_, ListOf<String>>, findings: &mut Findin
 
 fn feature_name(name: &str) -> Vec<String> {
     let is_word = |word: &str| {
-        word.starts_with(|c: char| c.is_ascii_alphabetic()) && word.bytes().all(|b| b.is_ascii_alphanumeric())
+        word.starts_with(|c: char| c.is_ascii_alphabetic())
+            && word.bytes().all(|b| b.is_ascii_alphanumeric())
     };
     let fault = if name.len() > FEATURE_NAME_BYTES_MAX {
         "must be no more than 253 characters"
@@ -212,15 +234,21 @@ fn taints(taints: Cursor<'_, ListOf<Taint>>, findings: &mut Findings) {
             taint.field(Taint::VALUE).invalid(&messages.join(";"), findings);
         }
         taint.field(Taint::EFFECT).required_one_of(TAINT_EFFECTS, findings);
-        if !seen.insert((taint.read().key(), taint.read().text(Taint::EFFECT).unwrap_or_default())) {
-            findings.duplicate_because(taint.at, taint.value, "taints must be unique by key and effect pair");
+        if !seen.insert((taint.read().key(), taint.read().text(Taint::EFFECT).unwrap_or_default()))
+        {
+            findings.duplicate_because(
+                taint.at,
+                taint.value,
+                "taints must be unique by key and effect pair",
+            );
         }
     }
 }
 
 fn validate_update(new: &Value, old: &Value) -> Causes {
     findings_of::<Node>(new, |node, findings| {
-        let (spec, status, old) = (node.field(Node::SPEC), node.field(Node::STATUS), Node::of(old).spec());
+        let (spec, status, old) =
+            (node.field(Node::SPEC), node.field(Node::STATUS), Node::of(old).spec());
         let addresses = status.field(NodeStatus::ADDRESSES);
         let mut seen = BTreeSet::new();
         for address in addresses.items() {
@@ -237,8 +265,11 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
         }
         let (id, before) = (spec.provider_id(), old.provider_id());
         if !before.is_empty() && id != before {
-            let message =
-                if id.is_empty() { "field cannot be cleared once set" } else { "field cannot be modified once set" };
+            let message = if id.is_empty() {
+                "field cannot be cleared once set"
+            } else {
+                "field cannot be modified once set"
+            };
             findings.invalid(spec.at.child(NodeSpec::PROVIDER_ID), &Value::Null, message);
         }
     })
@@ -270,7 +301,11 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     roles.dedup();
     let roles = if roles.is_empty() { "<none>".to_owned() } else { roles.join(",") };
     let address = |kind: &str| {
-        status.addresses().iter().find(|address| address.type_() == kind).map_or("<none>", NodeAddress::address)
+        status
+            .addresses()
+            .iter()
+            .find(|address| address.type_() == kind)
+            .map_or("<none>", NodeAddress::address)
     };
     let info = status.node_info();
     let known = |text| if str::is_empty(text) { "<unknown>" } else { text };
@@ -303,8 +338,14 @@ mod tests {
             let found: Vec<String> = validate(&node).iter().map(ToString::to_string).collect();
             assert_eq!(found, expected);
         };
-        check(json!({"spec": {"podCIDRs": ["10.0.0.0/24"], "taints": [{"key": "a", "effect": "NoSchedule"}]}}), &[]);
-        check(json!({"spec": {"taints": [{"key": "a"}]}}), &["metadata.taints[0].effect: Required value"]);
+        check(
+            json!({"spec": {"podCIDRs": ["10.0.0.0/24"], "taints": [{"key": "a", "effect": "NoSchedule"}]}}),
+            &[],
+        );
+        check(
+            json!({"spec": {"taints": [{"key": "a"}]}}),
+            &["metadata.taints[0].effect: Required value"],
+        );
         check(
             json!({"spec": {"taints": [{"key": "a", "effect": "NoSchedule"}, {"key": "a", "value": "b", "effect": "NoSchedule"}]}}),
             &[
@@ -323,7 +364,8 @@ mod tests {
     fn what_a_node_was_given_stays() {
         let old = json!({"spec": {"podCIDRs": ["10.0.0.0/24"], "providerID": "a"}});
         let new = json!({"spec": {"podCIDRs": ["10.0.1.0/24"], "providerID": "b"}});
-        let found: Vec<String> = validate_update(&new, &old).iter().map(ToString::to_string).collect();
+        let found: Vec<String> =
+            validate_update(&new, &old).iter().map(ToString::to_string).collect();
         assert_eq!(
             found,
             [

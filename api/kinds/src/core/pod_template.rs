@@ -36,7 +36,10 @@ pub static POD_TEMPLATE: Kind = Kind {
         warnings: |new, old| {
             let mut warnings = Warnings::default();
             if pod_template::is_news(new, old) {
-                pod::warn_of_template(Cursor::<PodTemplate>::root(new).field(PodTemplate::TEMPLATE), &mut warnings);
+                pod::warn_of_template(
+                    Cursor::<PodTemplate>::root(new).field(PodTemplate::TEMPLATE),
+                    &mut warnings,
+                );
             }
             warnings.done()
         },
@@ -46,7 +49,11 @@ pub static POD_TEMPLATE: Kind = Kind {
     cells: |object, _| {
         let template = PodTemplate::of(object).template();
         let [containers, images] = pod_template::container_cells(template);
-        vec![containers, images, selector::format_labels(template.metadata().labels().json()).into()]
+        vec![
+            containers,
+            images,
+            selector::format_labels(template.metadata().labels().json()).into(),
+        ]
     },
     returns_deleted: true,
     ..Kind::BASE
@@ -64,6 +71,9 @@ mod tests {
         let object = typed!(PodTemplate {
             template: { metadata: { labels: { "app" => "web" } }, spec: { containers: [{ name: "c", image: "i:1" }] } },
         });
-        assert_eq!((POD_TEMPLATE.cells)(object.json(), 0), ["c", "i:1", "app=web"].map(Value::from));
+        assert_eq!(
+            (POD_TEMPLATE.cells)(object.json(), 0),
+            ["c", "i:1", "app=web"].map(Value::from)
+        );
     }
 }

@@ -1,7 +1,9 @@
 //! ReplicationController, the predecessor of ReplicaSet, with plain label selectors.
 
 use api_json::Value;
-use api_types::core::{ReplicationController, ReplicationControllerSpec, ReplicationControllerStatus};
+use api_types::core::{
+    ReplicationController, ReplicationControllerSpec, ReplicationControllerStatus,
+};
 use api_types::{View, typed};
 
 use crate::apps::replica_set;
@@ -24,7 +26,8 @@ pub static REPLICATION_CONTROLLER: Kind = Kind {
         default: set_defaults,
         prepare_create: |object| {
             set_generation(object, 1);
-            ReplicationController::of_mut(object).set_status(typed!(ReplicationControllerStatus { replicas: 0 }));
+            ReplicationController::of_mut(object)
+                .set_status(typed!(ReplicationControllerStatus { replicas: 0 }));
         },
         validate,
         validate_status: replica_set::validate_status,
@@ -51,8 +54,9 @@ fn set_defaults(object: &mut Value) {
     if spec.selector().is_empty() {
         spec.set_selector(&labels);
     }
-    if let Some(metadata) =
-        controller.get_mut(ReplicationController::METADATA).filter(|metadata| metadata.labels().is_empty())
+    if let Some(metadata) = controller
+        .get_mut(ReplicationController::METADATA)
+        .filter(|metadata| metadata.labels().is_empty())
     {
         metadata.set_labels(labels);
     }
@@ -63,14 +67,20 @@ fn validate(object: &Value) -> Causes {
         let spec = controller.field(ReplicationController::SPEC);
         spec.field(ReplicationControllerSpec::MIN_READY_SECONDS).non_negative(findings);
         spec.field(ReplicationControllerSpec::REPLICAS).non_negative(findings);
-        let (selector, template) =
-            (spec.field(ReplicationControllerSpec::SELECTOR), spec.field(ReplicationControllerSpec::TEMPLATE));
+        let (selector, template) = (
+            spec.field(ReplicationControllerSpec::SELECTOR),
+            spec.field(ReplicationControllerSpec::TEMPLATE),
+        );
         if selector.is_empty() {
             findings.required(selector.at, "");
         }
         if template.require("", findings) {
             if !selector.is_empty() {
-                pod_template::validate_selected(template, &Selector::from_map(selector.value), findings);
+                pod_template::validate_selected(
+                    template,
+                    &Selector::from_map(selector.value),
+                    findings,
+                );
             }
             pod_template::validate_endless(template, "ReplicationController", findings);
         }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use api_json::Value;
 use api_types::core::{
-    ResourceQuota, ResourceQuotaScope, ResourceQuotaSpec, ResourceQuotaStatus, ScopeSelector, ScopeSelectorOperator,
-    ScopedResourceSelectorRequirement,
+    ResourceQuota, ResourceQuotaScope, ResourceQuotaSpec, ResourceQuotaStatus, ScopeSelector,
+    ScopeSelectorOperator, ScopedResourceSelectorRequirement,
 };
 use api_types::{Amount, ListOf, MapOf, View};
 
@@ -29,7 +29,9 @@ pub static RESOURCE_QUOTA: Kind = Kind {
         default: |object| {
             let quota = ResourceQuota::of_mut(object);
             canonicalize_list(
-                quota.get_mut(ResourceQuota::SPEC).and_then(|spec| spec.get_mut(ResourceQuotaSpec::HARD)),
+                quota
+                    .get_mut(ResourceQuota::SPEC)
+                    .and_then(|spec| spec.get_mut(ResourceQuotaSpec::HARD)),
             );
             if let Some(status) = quota.get_mut(ResourceQuota::STATUS) {
                 canonicalize_list(status.get_mut(ResourceQuotaStatus::HARD));
@@ -40,7 +42,9 @@ pub static RESOURCE_QUOTA: Kind = Kind {
         prepare_update: keep_status,
         prepare_status: keep_all_but_status,
         validate: |object| {
-            findings_of::<ResourceQuota>(object, |quota, findings| validate(quota.field(ResourceQuota::SPEC), findings))
+            findings_of::<ResourceQuota>(object, |quota, findings| {
+                validate(quota.field(ResourceQuota::SPEC), findings)
+            })
         },
         validate_update,
         validate_status: |new, _| {
@@ -51,7 +55,11 @@ pub static RESOURCE_QUOTA: Kind = Kind {
             })
         },
         warnings: |quota, old| {
-            if old.is_none() { warnings(ResourceQuota::of(quota).spec().hard()) } else { Vec::new() }
+            if old.is_none() {
+                warnings(ResourceQuota::of(quota).spec().hard())
+            } else {
+                Vec::new()
+            }
         },
         ..Strategy::PLAIN
     },
@@ -68,9 +76,14 @@ fn warnings(hard: &MapOf<Amount>) -> Vec<String> {
         let (long, limit) = (format!("requests.{resource}"), format!("limits.{resource}"));
         let short = matches!(resource, "cpu" | "memory") && !hard.contains_key(&long);
         let request = if short { resource } else { &long };
-        let (Some(asked), Some(most)) = (hard.at(request).quantity(), hard.at(&limit).quantity()) else { continue };
+        let (Some(asked), Some(most)) = (hard.at(request).quantity(), hard.at(&limit).quantity())
+        else {
+            continue;
+        };
         if asked > most {
-            warnings.say(format!("ResourceQuota {request} ({asked}) should be less than {limit} ({most})"));
+            warnings.say(format!(
+                "ResourceQuota {request} ({asked}) should be less than {limit} ({most})"
+            ));
         }
     }
     warnings.done()
@@ -95,12 +108,15 @@ fn is_quota_resource(name: &str) -> bool {
 fn narrows(scope: ResourceQuotaScope, resource: &str) -> bool {
     use ResourceQuotaScope::*;
 
-    let computing = ["cpu", "memory", "limits.cpu", "limits.memory", "requests.cpu", "requests.memory"];
+    let computing =
+        ["cpu", "memory", "limits.cpu", "limits.memory", "requests.cpu", "requests.memory"];
     match scope {
         BestEffort => resource == "pods",
-        Terminating | NotTerminating | NotBestEffort | PriorityClass | CrossNamespacePodAffinity => {
-            resource == "pods" || computing.contains(&resource)
-        }
+        Terminating
+        | NotTerminating
+        | NotBestEffort
+        | PriorityClass
+        | CrossNamespacePodAffinity => resource == "pods" || computing.contains(&resource),
         VolumeAttributesClass => matches!(resource, "persistentvolumeclaims" | "requests.storage"),
     }
 }
@@ -117,16 +133,23 @@ fn validate(spec: Cursor<'_, ResourceQuotaSpec>, findings: &mut Findings) {
     for requirement in requirements.items() {
         scope_requirement(requirement.shown_at(requirements.at), findings);
     }
-    let selected: Vec<_> = requirements.iter().filter_map(ScopedResourceSelectorRequirement::scope_name).collect();
+    let selected: Vec<_> =
+        requirements.iter().filter_map(ScopedResourceSelectorRequirement::scope_name).collect();
     scope_set(&selected, spec.hard(), selector.shown_at(requirements.at).cast(), findings);
 }
 
 /// Scopes must fit the resources and each other.
-fn scope_set(scopes: &[ResourceQuotaScope], hard: &MapOf<Amount>, shown: Cursor<'_, Value>, findings: &mut Findings) {
+fn scope_set(
+    scopes: &[ResourceQuotaScope],
+    hard: &MapOf<Amount>,
+    shown: Cursor<'_, Value>,
+    findings: &mut Findings,
+) {
     use ResourceQuotaScope::*;
 
-    let is_unfit =
-        |scope: &ResourceQuotaScope| hard.keys().any(|name| is_quota_resource(name) && !narrows(*scope, name));
+    let is_unfit = |scope: &ResourceQuotaScope| {
+        hard.keys().any(|name| is_quota_resource(name) && !narrows(*scope, name))
+    };
     let mut distinct = Vec::new();
     for scope in scopes {
         if !distinct.contains(scope) {
@@ -143,7 +166,10 @@ fn scope_set(scopes: &[ResourceQuotaScope], hard: &MapOf<Amount>, shown: Cursor<
     }
 }
 
-fn scope_requirement(requirement: Cursor<'_, ScopedResourceSelectorRequirement>, findings: &mut Findings) {
+fn scope_requirement(
+    requirement: Cursor<'_, ScopedResourceSelectorRequirement>,
+    findings: &mut Findings,
+) {
     let scope = requirement.field(ScopedResourceSelectorRequirement::SCOPE_NAME);
     if scope.read().is_none() {
         findings.invalid(scope.at, scope.text(), "unsupported scope");
@@ -160,8 +186,10 @@ fn scope_requirement(requirement: Cursor<'_, ScopedResourceSelectorRequirement>,
     }
     match operator.read() {
         Some(ScopeSelectorOperator::In | ScopeSelectorOperator::NotIn) => {
-            values
-                .require("must be at least one value when `operator` is 'In' or 'NotIn' for scope selector", findings);
+            values.require(
+                "must be at least one value when `operator` is 'In' or 'NotIn' for scope selector",
+                findings,
+            );
         }
         Some(ScopeSelectorOperator::Exists | ScopeSelectorOperator::DoesNotExist) => {
             if !values.is_empty() {
@@ -180,7 +208,10 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
     }
     findings_of::<ResourceQuota>(new, |quota, findings| {
         if sorted(new) != sorted(old) {
-            quota.field(ResourceQuota::SPEC).field(ResourceQuotaSpec::SCOPES).invalid(IMMUTABLE, findings);
+            quota
+                .field(ResourceQuota::SPEC)
+                .field(ResourceQuotaSpec::SCOPES)
+                .invalid(IMMUTABLE, findings);
         }
     })
 }
@@ -189,11 +220,17 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let status = ResourceQuota::of(object).status();
     let names: BTreeSet<&str> = status.hard().keys().collect();
     let usage = |name: &&str| {
-        let [used, hard] = [status.used(), status.hard()].map(|list| list.at(name).quantity().unwrap_or_default());
+        let [used, hard] =
+            [status.used(), status.hard()].map(|list| list.at(name).quantity().unwrap_or_default());
         format!("{name}: {used}/{hard}")
     };
     let shown = |limits: bool| {
-        names.iter().filter(|name| name.starts_with("limits.") == limits).map(usage).collect::<Vec<_>>().join(", ")
+        names
+            .iter()
+            .filter(|name| name.starts_with("limits.") == limits)
+            .map(usage)
+            .collect::<Vec<_>>()
+            .join(", ")
     };
     vec![shown(false).into(), shown(true).into(), age(object, now_us)]
 }

@@ -110,13 +110,19 @@ fn validate(object: &Value) -> Causes {
             data.key("ssh-privatekey").require("", findings);
         }
         let credentials = ["username", "password"];
-        if kind == "kubernetes.io/basic-auth" && !credentials.iter().any(|key| data.contains_key(key)) {
+        if kind == "kubernetes.io/basic-auth"
+            && !credentials.iter().any(|key| data.contains_key(key))
+        {
             for key in credentials {
                 findings.required(data.at.key(key), "");
             }
         }
         if kind == "kubernetes.io/service-account-token" {
-            secret.field(Secret::METADATA).field(ObjectMeta::ANNOTATIONS).key(ACCOUNT).require("", findings);
+            secret
+                .field(Secret::METADATA)
+                .field(ObjectMeta::ANNOTATIONS)
+                .key(ACCOUNT)
+                .require("", findings);
         }
     })
 }
@@ -135,7 +141,8 @@ fn warnings(secret: &Secret) -> Vec<String> {
     if secret.type_() != TLS {
         return Vec::new();
     }
-    let [certificate, key] = TLS_KEYS.map(|key| STANDARD.decode(secret.data().at(key)).unwrap_or_default());
+    let [certificate, key] =
+        TLS_KEYS.map(|key| STANDARD.decode(secret.data().at(key)).unwrap_or_default());
     key_pair::fault(&certificate, &key).into_iter().collect()
 }
 
@@ -155,7 +162,8 @@ mod tests {
 
     #[test]
     fn string_data_becomes_data() {
-        let mut secret = json!({"data": {"a": "MQ=="}, "stringData": {"b": "open sesame", "c": "12"}});
+        let mut secret =
+            json!({"data": {"a": "MQ=="}, "stringData": {"b": "open sesame", "c": "12"}});
         fold(Secret::of_mut(&mut secret));
         assert_eq!(secret, json!({"data": {"a": "MQ==", "b": "b3BlbiBzZXNhbWU=", "c": "MTI="}}));
     }
@@ -167,7 +175,10 @@ mod tests {
             assert_eq!(found, expected);
         };
         check(json!({"type": "Opaque"}), &[]);
-        check(json!({"type": "kubernetes.io/tls", "data": {"tls.crt": ""}}), &["data[tls.key]: Required value"]);
+        check(
+            json!({"type": "kubernetes.io/tls", "data": {"tls.crt": ""}}),
+            &["data[tls.key]: Required value"],
+        );
         check(
             json!({"type": "kubernetes.io/service-account-token"}),
             &["metadata.annotations[kubernetes.io/service-account.name]: Required value"],

@@ -30,7 +30,9 @@ pub static SERVICE_ACCOUNT: Kind = Kind {
         prepare_update: |new, _| keep_names_of_secrets(new),
         warnings: |account, old| {
             let mut warnings = Warnings::default();
-            if old.is_none_or(|old| !ServiceAccount::of(old).metadata().annotations().contains_key(MOUNTABLE)) {
+            if old.is_none_or(|old| {
+                !ServiceAccount::of(old).metadata().annotations().contains_key(MOUNTABLE)
+            }) {
                 let message = "deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets";
                 warnings.annotations(
                     Cursor::<ServiceAccount>::root(account).field(ServiceAccount::METADATA),

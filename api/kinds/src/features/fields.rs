@@ -29,8 +29,16 @@ impl AnyKey {
 }
 
 /// Drops the fields whose gates are off. `old` is `None` for a new object.
-pub(crate) fn drop_gated(new: &mut Value, old: Option<&Value>, gates: &FeatureGates, table: GatedFields) {
-    table.iter().filter(|(gate, _)| !gates.enabled(*gate)).for_each(|(_, all)| drop_unused(new, old, all));
+pub(crate) fn drop_gated(
+    new: &mut Value,
+    old: Option<&Value>,
+    gates: &FeatureGates,
+    table: GatedFields,
+) {
+    table
+        .iter()
+        .filter(|(gate, _)| !gates.enabled(*gate))
+        .for_each(|(_, all)| drop_unused(new, old, all));
 }
 
 /// Drops these fields, unless the old object has one of them.
@@ -46,7 +54,9 @@ fn has_any(value: &Value, fields: &[&[&str]]) -> bool {
         (Value::Null, _) => false,
         (_, []) => true,
         (Value::Array(items), _) => items.iter().any(|item| has_any(item, fields)),
-        (Value::Object(map), [["*"], below @ ..]) => map.values().any(|entry| has_any(entry, below)),
+        (Value::Object(map), [["*"], below @ ..]) => {
+            map.values().any(|entry| has_any(entry, below))
+        }
         (Value::Object(map), [names, below @ ..]) => {
             names.iter().filter_map(|name| map.get(name)).any(|field| has_any(field, below))
         }
@@ -57,14 +67,17 @@ fn has_any(value: &Value, fields: &[&[&str]]) -> bool {
 fn remove_all(value: &mut Value, fields: &[&[&str]]) {
     match (value, fields) {
         (Value::Array(items), _) => items.iter_mut().for_each(|item| remove_all(item, fields)),
-        (Value::Object(map), [["*"], below @ ..]) => map.iter_mut().for_each(|(_, entry)| remove_all(entry, below)),
+        (Value::Object(map), [["*"], below @ ..]) => {
+            map.iter_mut().for_each(|(_, entry)| remove_all(entry, below))
+        }
         (Value::Object(map), [names, below @ ..]) => map.retain(|name, field| {
             if !names.contains(&name.as_str()) || !has_any(field, below) {
                 return true;
             }
             remove_all(field, below);
             // A lifecycle that had nothing but a stop signal goes with it.
-            let is_emptied = name.as_str() == Container::LIFECYCLE.name() && MapOf::<Value>::of(field).is_empty();
+            let is_emptied = name.as_str() == Container::LIFECYCLE.name()
+                && MapOf::<Value>::of(field).is_empty();
             !below.is_empty() && !is_emptied
         }),
         _ => {}

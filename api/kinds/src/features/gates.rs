@@ -114,13 +114,18 @@ impl FeatureGates {
         for (name, value) in pairs(list) {
             let name = name.strip_prefix("kube:").unwrap_or(name);
             let value = value.ok_or_else(|| format!("missing bool value for {name}"))?;
-            wanted.insert(name, parse_bool(value).ok_or_else(|| format!("invalid value of {name}={value}"))?);
+            wanted.insert(
+                name,
+                parse_bool(value).ok_or_else(|| format!("invalid value of {name}={value}"))?,
+            );
         }
         let mut gates = *self;
         for (name, stage) in [("AllAlpha", Stage::Alpha), ("AllBeta", Stage::Beta)] {
             let Some(enabled) = wanted.remove(name) else { continue };
-            gates =
-                SPECS.iter().filter(|spec| spec.stage == stage).fold(gates, |all, spec| all.with(spec.gate, enabled));
+            gates = SPECS
+                .iter()
+                .filter(|spec| spec.stage == stage)
+                .fold(gates, |all, spec| all.with(spec.gate, enabled));
         }
         let mut without_effect = Vec::new();
         for (name, &enabled) in &wanted {
@@ -146,7 +151,9 @@ impl FeatureGates {
                 gates = gates.with(gate, false);
                 continue;
             }
-            return Err(format!("{gate:?} is enabled, but depends on features that are disabled: [{dependency:?}]"));
+            return Err(format!(
+                "{gate:?} is enabled, but depends on features that are disabled: [{dependency:?}]"
+            ));
         }
         *self = gates;
         Ok(without_effect)
@@ -173,7 +180,10 @@ mod tests {
         check("GenericWorkload=false", Gate::TopologyAwareWorkloadScheduling, Ok(false));
         check("NodeSwap=true", Gate::NodeSwap, Ok(true));
         let refused = |list, message| check(list, Gate::NodeSwap, Err(message));
-        refused("NodeSwap=false", "cannot set feature gate NodeSwap to false, feature is locked to true");
+        refused(
+            "NodeSwap=false",
+            "cannot set feature gate NodeSwap to false, feature is locked to true",
+        );
         refused("Teleport=true", "unrecognized feature gate: Teleport");
         refused("WatchList", "missing bool value for WatchList");
         refused("WatchList=yes", "invalid value of WatchList=yes");
@@ -185,7 +195,8 @@ mod tests {
 
     #[test]
     fn changed_gates_without_an_effect_are_named() {
-        let without_effect = FeatureGates::kube_apiserver().set("EventedPLEG=true,GenericWorkload=true,NodeSwap=true");
+        let without_effect = FeatureGates::kube_apiserver()
+            .set("EventedPLEG=true,GenericWorkload=true,NodeSwap=true");
         assert_eq!(without_effect, Ok(vec!["EventedPLEG"]));
     }
 }

@@ -69,7 +69,10 @@ impl RuntimeConfig {
         for (key, value) in pairs(list).filter(|(key, _)| *key != "api/legacy") {
             let value = value.unwrap_or_default();
             if WILDCARDS.contains(&key) {
-                self.keys.insert(key.to_owned(), value.parse().map_err(|_| format!("invalid value {key}={value}"))?);
+                self.keys.insert(
+                    key.to_owned(),
+                    value.parse().map_err(|_| format!("invalid value {key}={value}"))?,
+                );
                 continue;
             }
             // As in kube-apiserver, a key that names a resource of the core group in these forms stands for the whole group.
@@ -107,7 +110,12 @@ impl RuntimeConfig {
         if self.keys.is_empty() {
             return default;
         }
-        let keys = [&format!("{group}/{version}/{plural}"), &format!("{group}/{version}"), stage, "api/all"];
+        let keys = [
+            &format!("{group}/{version}/{plural}"),
+            &format!("{group}/{version}"),
+            stage,
+            "api/all",
+        ];
         keys.into_iter().find_map(|key| self.keys.get(key).copied()).unwrap_or(default)
     }
 }
@@ -150,8 +158,10 @@ mod tests {
     #[test]
     fn the_most_specific_key_decides() {
         let check = |list: &str, plural: &str, expected: Result<bool, &str>| {
-            let (mut config, kind) = (RuntimeConfig::kube_apiserver(), KINDS.iter().find(|kind| kind.plural == plural));
-            let found = config.set(list).map(|_| config.serves(kind.unwrap(), &FeatureGates::default()));
+            let (mut config, kind) =
+                (RuntimeConfig::kube_apiserver(), KINDS.iter().find(|kind| kind.plural == plural));
+            let found =
+                config.set(list).map(|_| config.serves(kind.unwrap(), &FeatureGates::default()));
             assert_eq!(found, expected.map_err(str::to_owned), "{list} {plural}");
         };
         check("", "jobs", Ok(true));
@@ -182,7 +192,10 @@ mod tests {
     #[test]
     fn every_built_in_version_can_be_named() {
         for kind in KINDS {
-            assert_eq!(RuntimeConfig::default().set(&format!("{}/{}", kind.group, kind.version)), Ok(Vec::new()));
+            assert_eq!(
+                RuntimeConfig::default().set(&format!("{}/{}", kind.group, kind.version)),
+                Ok(Vec::new())
+            );
         }
         let lacking = RuntimeConfig::default().set("resource.k8s.io/v1beta1,batch/v1beta1=false");
         assert_eq!(lacking, Ok(vec!["resource.k8s.io/v1beta1".to_owned()]));

@@ -2,8 +2,9 @@
 
 use api_json::Value;
 use api_types::flowcontrol::{
-    FlowDistinguisherMethod, FlowSchema, FlowSchemaCondition, FlowSchemaSpec as Spec, NonResourcePolicyRule,
-    PolicyRulesWithSubjects as Rule, PriorityLevelConfigurationReference as LevelReference, ResourcePolicyRule,
+    FlowDistinguisherMethod, FlowSchema, FlowSchemaCondition, FlowSchemaSpec as Spec,
+    NonResourcePolicyRule, PolicyRulesWithSubjects as Rule,
+    PriorityLevelConfigurationReference as LevelReference, ResourcePolicyRule,
     ServiceAccountSubject, Subject, UserSubject,
 };
 use api_types::{Field, ListOf, View, fill, typed};
@@ -16,7 +17,8 @@ use crate::kind::{age, column, status};
 use crate::validation::{Cursor, findings_at};
 use crate::{Causes, Cell, Kind, Strategy, names};
 
-const VERBS: &[&str] = &["create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch"];
+const VERBS: &[&str] =
+    &["create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch"];
 /// Each kind of subject, and the field that describes it. All three have a `name`.
 const SUBJECTS: [(&str, Field<Subject, Value>); 3] = [
     ("Group", Subject::GROUP.untyped()),
@@ -32,7 +34,9 @@ pub static FLOW_SCHEMA: Kind = Kind {
     schema: "io.k8s.api.flowcontrol.v1.FlowSchema",
     subresources: &[status("FlowSchema")],
     strategy: Strategy {
-        default: |schema| FlowSchema::of_mut(schema).spec_mut().default_number(Spec::MATCHING_PRECEDENCE, 1000),
+        default: |schema| {
+            FlowSchema::of_mut(schema).spec_mut().default_number(Spec::MATCHING_PRECEDENCE, 1000)
+        },
         validate,
         ..STRATEGY
     },
@@ -57,7 +61,8 @@ pub fn mandatory_spec(name: &str) -> Option<Value> {
         ),
         _ => return None,
     };
-    let subjects: Vec<_> = groups.iter().map(|name| typed!(Subject { kind: "Group", group: { name } })).collect();
+    let subjects: Vec<_> =
+        groups.iter().map(|name| typed!(Subject { kind: "Group", group: { name } })).collect();
     fill!(spec, priority_level_configuration: { name }, rules: [{
         subjects,
         resource_rules: [{ verbs: ["*"], api_groups: ["*"], resources: ["*"], cluster_scope: true, namespaces: ["*"] }],
@@ -73,10 +78,13 @@ fn validate(schema: &Value) -> Causes {
         precedence.within(1.., "must be a positive value", findings);
         precedence.within(..=10_000, "must not be greater than 10000", findings);
         if precedence.integer() == 1 && name != "exempt" {
-            precedence.invalid("only the schema named 'exempt' may have matchingPrecedence 1", findings);
+            precedence
+                .invalid("only the schema named 'exempt' may have matchingPrecedence 1", findings);
         }
         if let Some(method) = spec.find(Spec::DISTINGUISHER_METHOD) {
-            method.field(FlowDistinguisherMethod::TYPE).supported(&["ByNamespace", "ByUser"], findings);
+            method
+                .field(FlowDistinguisherMethod::TYPE)
+                .supported(&["ByNamespace", "ByUser"], findings);
         }
         let reference = spec.field(Spec::PRIORITY_LEVEL_CONFIGURATION);
         let level = reference.field(LevelReference::NAME);
@@ -93,9 +101,13 @@ fn validate_rule(rule: Cursor<'_, Rule>, findings: &mut Findings) {
     let subjects = rule.field(Rule::SUBJECTS);
     subjects.require("subjects must contain at least one value", findings);
     subjects.items().for_each(|subject| validate_subject(subject, findings));
-    let (resource_rules, url_rules) = (rule.field(Rule::RESOURCE_RULES), rule.field(Rule::NON_RESOURCE_RULES));
+    let (resource_rules, url_rules) =
+        (rule.field(Rule::RESOURCE_RULES), rule.field(Rule::NON_RESOURCE_RULES));
     if resource_rules.is_empty() && url_rules.is_empty() {
-        findings.required(rule.at, "at least one of resourceRules and nonResourceRules has to be non-empty");
+        findings.required(
+            rule.at,
+            "at least one of resourceRules and nonResourceRules has to be non-empty",
+        );
     }
     resource_rules.items().for_each(|rule| validate_resource_rule(rule, findings));
     for rule in url_rules.items() {
@@ -116,14 +128,23 @@ fn validate_subject(subject: Cursor<'_, Subject>, findings: &mut Findings) {
     for (kind, name) in SUBJECTS {
         let field = subject.field(name);
         if kind != subject.kind() {
-            field.forbid(&format!("{name} is forbidden when subject kind is not '{kind}'"), findings);
-        } else if field.require(&format!("{name} is required when subject kind is '{kind}'"), findings) {
+            field.forbid(
+                &format!("{name} is forbidden when subject kind is not '{kind}'"),
+                findings,
+            );
+        } else if field
+            .require(&format!("{name} is required when subject kind is '{kind}'"), findings)
+        {
             field.cast::<UserSubject>().field(UserSubject::NAME).require("", findings);
         }
     }
-    if let Some(account) = subject.find(Subject::SERVICE_ACCOUNT).filter(|_| subject.kind() == "ServiceAccount") {
+    if let Some(account) =
+        subject.find(Subject::SERVICE_ACCOUNT).filter(|_| subject.kind() == "ServiceAccount")
+    {
         if account.name() != "*" {
-            account.field(ServiceAccountSubject::NAME).optional_name(names::dns1123_subdomain, findings);
+            account
+                .field(ServiceAccountSubject::NAME)
+                .optional_name(names::dns1123_subdomain, findings);
         }
         let namespace = account.field(ServiceAccountSubject::NAMESPACE);
         namespace.require("must specify namespace for service account", findings);
@@ -141,14 +162,19 @@ fn validate_verbs(verbs: Cursor<'_, ListOf<String>>, findings: &mut Findings) {
 
 fn validate_resource_rule(rule: Cursor<'_, ResourcePolicyRule>, findings: &mut Findings) {
     validate_verbs(rule.field(ResourcePolicyRule::VERBS), findings);
-    for (name, noun) in [(ResourcePolicyRule::API_GROUPS, "api group"), (ResourcePolicyRule::RESOURCES, "resource")] {
+    for (name, noun) in
+        [(ResourcePolicyRule::API_GROUPS, "api group"), (ResourcePolicyRule::RESOURCES, "resource")]
+    {
         let list = rule.field(name);
         list.require(&format!("resource rules must supply at least one {noun}"), findings);
         list.lone_wildcard(&format!("{noun}s"), findings);
     }
     let namespaces = rule.field(ResourcePolicyRule::NAMESPACES);
     if rule.cluster_scope() != Some(true) {
-        namespaces.require("resource rules that are not cluster scoped must supply at least one namespace", findings);
+        namespaces.require(
+            "resource rules that are not cluster scoped must supply at least one namespace",
+            findings,
+        );
     }
     namespaces.lone_wildcard("namespaces", findings);
     if namespaces.contains("*") {
@@ -156,8 +182,10 @@ fn validate_resource_rule(rule: Cursor<'_, ResourcePolicyRule>, findings: &mut F
     }
     for namespace in namespaces.items() {
         for message in names::dns1123_label(namespace.text()) {
-            namespace
-                .invalid(&format!("each member of this list must be '*' or a DNS-1123 label; {message}"), findings);
+            namespace.invalid(
+                &format!("each member of this list must be '*' or a DNS-1123 label; {message}"),
+                findings,
+            );
         }
     }
 }
@@ -168,7 +196,9 @@ fn url_path(path: &str) -> Vec<String> {
         _ if !path.starts_with('/') => "must start with slash",
         _ if path.contains(' ') => "must not contain white-space",
         _ if path.contains("//") => "must not contain double slash",
-        _ if path.strip_suffix("/*").unwrap_or(path).contains('*') => "wildcard can only do suffix matching",
+        _ if path.strip_suffix("/*").unwrap_or(path).contains('*') => {
+            "wildcard can only do suffix matching"
+        }
         _ => return Vec::new(),
     };
     vec![fault.to_owned()]
@@ -182,6 +212,10 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
         spec.matching_precedence().unwrap_or(0).into(),
         spec.distinguisher_method().text(FlowDistinguisherMethod::TYPE).unwrap_or("<none>").into(),
         age(object, now_us),
-        dangling.map_or("?", |condition| condition.text(FlowSchemaCondition::STATUS).unwrap_or_default()).into(),
+        dangling
+            .map_or("?", |condition| {
+                condition.text(FlowSchemaCondition::STATUS).unwrap_or_default()
+            })
+            .into(),
     ]
 }

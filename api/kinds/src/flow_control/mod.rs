@@ -8,7 +8,8 @@ use api_types::flowcontrol::{FlowSchema, FlowSchemaCondition, FlowSchemaStatus};
 use crate::validation::findings_at;
 use crate::{Kind, Scope, Strategy, strategy};
 
-const BASE: Kind = Kind { group: "flowcontrol.apiserver.k8s.io", scope: Scope::Cluster, ..Kind::BASE };
+const BASE: Kind =
+    Kind { group: "flowcontrol.apiserver.k8s.io", scope: Scope::Cluster, ..Kind::BASE };
 
 const STRATEGY: Strategy = Strategy {
     prepare_status: strategy::take_status_alone,

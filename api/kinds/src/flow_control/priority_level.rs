@@ -2,8 +2,9 @@
 
 use api_json::Value;
 use api_types::flowcontrol::{
-    ExemptPriorityLevelConfiguration as Exempt, LimitResponse, LimitedPriorityLevelConfiguration as Limited,
-    PriorityLevelConfiguration as Level, PriorityLevelConfigurationSpec as Spec, QueuingConfiguration as Queuing,
+    ExemptPriorityLevelConfiguration as Exempt, LimitResponse,
+    LimitedPriorityLevelConfiguration as Limited, PriorityLevelConfiguration as Level,
+    PriorityLevelConfigurationSpec as Spec, QueuingConfiguration as Queuing,
 };
 use api_types::{View, typed};
 
@@ -69,7 +70,8 @@ fn set_defaults(level: &mut Value) {
 fn validate(level: &Value) -> Causes {
     let name = Level::of(level).metadata().name();
     findings_at(level, Level::SPEC, |spec, findings| {
-        let (kind, exempt, limited) = (spec.field(Spec::TYPE), spec.field(Spec::EXEMPT), spec.field(Spec::LIMITED));
+        let (kind, exempt, limited) =
+            (spec.field(Spec::TYPE), spec.field(Spec::EXEMPT), spec.field(Spec::LIMITED));
         if (name == "exempt") != (kind.text() == "Exempt") {
             kind.invalid("must be 'Exempt' if and only if `name` is 'exempt'", findings);
         }
@@ -92,7 +94,10 @@ fn validate(level: &Value) -> Causes {
             }
         }
         if name == "exempt" && (kind.text() != "Exempt" || limited.is_set()) {
-            spec.invalid("spec of 'exempt' except the 'spec.exempt' field must equal the fixed value", findings);
+            spec.invalid(
+                "spec of 'exempt' except the 'spec.exempt' field must equal the fixed value",
+                findings,
+            );
         }
         if name == "catch-all" && !same(spec.value, &catch_all_spec()) {
             spec.invalid("spec of 'catch-all' must equal the fixed value", findings);
@@ -102,8 +107,16 @@ fn validate(level: &Value) -> Causes {
 
 /// An exempt level has the first two of these fields.
 fn validate_shares(limits: Cursor<'_, Limited>, findings: &mut Findings) {
-    limits.field(Limited::NOMINAL_CONCURRENCY_SHARES).within(0.., "must be a non-negative integer", findings);
-    limits.field(Limited::LENDABLE_PERCENT).within(0..=100, "must be between 0 and 100, inclusive", findings);
+    limits.field(Limited::NOMINAL_CONCURRENCY_SHARES).within(
+        0..,
+        "must be a non-negative integer",
+        findings,
+    );
+    limits.field(Limited::LENDABLE_PERCENT).within(
+        0..=100,
+        "must be between 0 and 100, inclusive",
+        findings,
+    );
     limits.field(Limited::BORROWING_LIMIT_PERCENT).within(
         0..,
         "if specified, must be a non-negative integer",
@@ -112,11 +125,15 @@ fn validate_shares(limits: Cursor<'_, Limited>, findings: &mut Findings) {
 }
 
 fn validate_response(response: Cursor<'_, LimitResponse>, findings: &mut Findings) {
-    let (kind, queuing) = (response.field(LimitResponse::TYPE), response.field(LimitResponse::QUEUING));
+    let (kind, queuing) =
+        (response.field(LimitResponse::TYPE), response.field(LimitResponse::QUEUING));
     match kind.text() {
-        "Reject" => queuing.forbid("must be nil if limited.limitResponse.type is not Limited", findings),
+        "Reject" => {
+            queuing.forbid("must be nil if limited.limitResponse.type is not Limited", findings)
+        }
         "Queue" if queuing.is_set() => validate_queuing(queuing, findings),
-        "Queue" => findings.required(queuing.at, "must not be empty if limited.limitResponse.type is Limited"),
+        "Queue" => findings
+            .required(queuing.at, "must not be empty if limited.limitResponse.type is Limited"),
         _ => {
             kind.required_one_of(&["Queue", "Reject"], findings);
             queuing.forbid("", findings);

@@ -47,8 +47,12 @@ pub fn parse_all<T: FromStr>(list: &ListOf<String>) -> Vec<T> {
 /// The address at an offset into a range. Offsets beyond its end wrap around.
 pub fn nth(range: IpNet, offset: u128) -> IpAddr {
     match range {
-        IpNet::V4(range) => (range.network() | (Ipv4Addr::from_bits(offset as u32) & range.hostmask())).into(),
-        IpNet::V6(range) => (range.network() | (Ipv6Addr::from_bits(offset) & range.hostmask())).into(),
+        IpNet::V4(range) => {
+            (range.network() | (Ipv4Addr::from_bits(offset as u32) & range.hostmask())).into()
+        }
+        IpNet::V6(range) => {
+            (range.network() | (Ipv6Addr::from_bits(offset) & range.hostmask())).into()
+        }
     }
 }
 
@@ -62,7 +66,9 @@ pub fn host_count(range: IpNet) -> u128 {
 
 /// Whether a host in a range can have an address.
 pub fn has_host(range: IpNet, address: IpAddr) -> bool {
-    range.contains(&address) && address != range.network() && (address.is_ipv6() || address != range.broadcast())
+    range.contains(&address)
+        && address != range.network()
+        && (address.is_ipv6() || address != range.broadcast())
 }
 
 /// Whether two ranges have an address in common.
@@ -78,7 +84,8 @@ pub fn node_prefix_len(pods: IpNet) -> u8 {
 /// The pods' range unless `--cluster-cidr` names another. Simulated nodes use 10.244.0.0 and above.
 pub const DEFAULT_POD_RANGE: IpNet = IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(10, 42, 0, 0)), 16);
 /// The Services' range unless `--service-cluster-ip-range` names another.
-pub const DEFAULT_SERVICE_RANGE: IpNet = IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(10, 96, 0, 0)), 16);
+pub const DEFAULT_SERVICE_RANGE: IpNet =
+    IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(10, 96, 0, 0)), 16);
 /// The annotation of the ServiceCIDR `kubernetes` that holds the pods' ranges, so that every leader uses the same.
 pub const POD_RANGES_ANNOTATION: &str = "trireme.io/cluster-cidr";
 /// The condition of a Service whose load balancer's address a node announces by ARP.

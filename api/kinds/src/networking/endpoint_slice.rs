@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use api_json::Value;
 use api_types::core::Protocol;
-use api_types::discovery::{AddressType, Endpoint, EndpointHints, EndpointPort, EndpointSlice, ForNode, ForZone};
+use api_types::discovery::{
+    AddressType, Endpoint, EndpointHints, EndpointPort, EndpointSlice, ForNode, ForZone,
+};
 use api_types::{Field, ListOf, View};
 
 use crate::core::endpoints::{endpoint_ip, shorten};
@@ -46,21 +48,34 @@ pub static ENDPOINT_SLICE: Kind = Kind {
                 EndpointSlice::PORTS.untyped(),
                 EndpointSlice::ADDRESS_TYPE.untyped(),
             ];
-            let changed = parts.into_iter().any(|name| !same_in(name.name(), slice.get(name), old.get(name)))
-                || !same_in("labels", slice.metadata().labels().json(), old.metadata().labels().json());
+            let changed =
+                parts.into_iter().any(|name| !same_in(name.name(), slice.get(name), old.get(name)))
+                    || !same_in(
+                        "labels",
+                        slice.metadata().labels().json(),
+                        old.metadata().labels().json(),
+                    );
             set_generation(new, old.metadata().generation().unwrap_or(0) + i64::from(changed));
             drop_topology(new);
         },
         validate,
         validate_update: |new, old| {
             findings_of::<EndpointSlice>(new, |slice, findings| {
-                slice.immutable_unshown(EndpointSlice::ADDRESS_TYPE, EndpointSlice::of(old), findings)
+                slice.immutable_unshown(
+                    EndpointSlice::ADDRESS_TYPE,
+                    EndpointSlice::of(old),
+                    findings,
+                )
             })
         },
         select_causes: |all, new, old| {
             // Endpoints that stay are not judged by a changed `addressType`.
-            let [new, old] = [new, old.unwrap_or_default()].map(|slice| EndpointSlice::of(slice).endpoints().json());
-            all.iter().filter(|cause| !cause.field.starts_with("endpoints") || new != old).cloned().collect()
+            let [new, old] = [new, old.unwrap_or_default()]
+                .map(|slice| EndpointSlice::of(slice).endpoints().json());
+            all.iter()
+                .filter(|cause| !cause.field.starts_with("endpoints") || new != old)
+                .cloned()
+                .collect()
         },
         warnings,
         ..Strategy::PLAIN
@@ -78,7 +93,8 @@ fn drop_topology(slice: &mut Value) {
 }
 
 /// Who writes addresses as they should be.
-const OWN_WRITERS: &[&str] = &["endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"];
+const OWN_WRITERS: &[&str] =
+    &["endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"];
 
 fn warnings(object: &Value, old: Option<&Value>) -> Vec<String> {
     let mut warnings = Warnings::default();
@@ -86,7 +102,8 @@ fn warnings(object: &Value, old: Option<&Value>) -> Vec<String> {
     if old.is_none() && slice.address_type() == Some(AddressType::Fqdn) {
         warnings.say("spec.addressType: FQDN endpoints are deprecated");
     }
-    if OWN_WRITERS.contains(&slice.metadata().labels().at("endpointslice.kubernetes.io/managed-by")) {
+    if OWN_WRITERS.contains(&slice.metadata().labels().at("endpointslice.kubernetes.io/managed-by"))
+    {
         return warnings.done();
     }
     for endpoint in slice.field(EndpointSlice::ENDPOINTS).items() {
@@ -108,8 +125,9 @@ fn validate(object: &Value) -> Causes {
         kind.required_known(findings);
         ports(slice.field(EndpointSlice::PORTS), findings);
         let endpoints = slice.field(EndpointSlice::ENDPOINTS);
-        endpoints
-            .each(ENDPOINTS_MAX, findings, &|endpoint, findings| validate_endpoint(endpoint, kind.read(), findings));
+        endpoints.each(ENDPOINTS_MAX, findings, &|endpoint, findings| {
+            validate_endpoint(endpoint, kind.read(), findings)
+        });
     })
 }
 
@@ -131,7 +149,11 @@ fn ports(ports: Cursor<'_, ListOf<EndpointPort>>, findings: &mut Findings) {
     }
 }
 
-fn validate_endpoint(endpoint: Cursor<'_, Endpoint>, kind: Option<AddressType>, findings: &mut Findings) {
+fn validate_endpoint(
+    endpoint: Cursor<'_, Endpoint>,
+    kind: Option<AddressType>,
+    findings: &mut Findings,
+) {
     let addresses = endpoint.field(Endpoint::ADDRESSES);
     addresses.require("", findings);
     addresses.max_items(ADDRESSES_MAX, findings);
@@ -164,7 +186,12 @@ fn validate_endpoint(endpoint: Cursor<'_, Endpoint>, kind: Option<AddressType>, 
     hints(all.field(EndpointHints::FOR_NODES), ForNode::NAME, names::dns1123_subdomain, findings);
 }
 
-fn hints<H: View>(hints: Cursor<'_, ListOf<H>>, field: Field<H, String>, rule: NameRule, findings: &mut Findings) {
+fn hints<H: View>(
+    hints: Cursor<'_, ListOf<H>>,
+    field: Field<H, String>,
+    rule: NameRule,
+    findings: &mut Findings,
+) {
     if !hints.max_items(HINTS_MAX, findings) {
         return;
     }
@@ -179,7 +206,8 @@ fn hints<H: View>(hints: Cursor<'_, ListOf<H>>, field: Field<H, String>, rule: N
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let slice = EndpointSlice::of(object);
-    let or_unset = |list: Vec<String>| if list.is_empty() { "<unset>".to_owned() } else { shorten(&list) };
+    let or_unset =
+        |list: Vec<String>| if list.is_empty() { "<unset>".to_owned() } else { shorten(&list) };
     let port = |port: &EndpointPort| match (port.port(), port.name()) {
         (Some(number), _) => number.to_string(),
         (None, "") => "*".to_owned(),
@@ -188,7 +216,10 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     vec![
         slice.text(EndpointSlice::ADDRESS_TYPE).unwrap_or_default().into(),
         or_unset(slice.ports().iter().map(port).collect()).into(),
-        or_unset(slice.endpoints().iter().flat_map(Endpoint::addresses).map(str::to_owned).collect()).into(),
+        or_unset(
+            slice.endpoints().iter().flat_map(Endpoint::addresses).map(str::to_owned).collect(),
+        )
+        .into(),
         age(object, now_us),
     ]
 }
@@ -207,7 +238,10 @@ mod tests {
             let found: Vec<String> = validate(&object).iter().map(ToString::to_string).collect();
             assert_eq!(found, expected);
         };
-        check(json!({"addressType": "IPv4", "endpoints": [{"addresses": ["10.0.0.1"]}], "ports": [{"port": 80}]}), &[]);
+        check(
+            json!({"addressType": "IPv4", "endpoints": [{"addresses": ["10.0.0.1"]}], "ports": [{"port": 80}]}),
+            &[],
+        );
         check(json!({"endpoints": []}), &["addressType: Required value"]);
         check(
             json!({"addressType": "IPv4", "endpoints": [{"addresses": []}]}),

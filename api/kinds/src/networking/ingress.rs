@@ -2,9 +2,9 @@
 
 use api_json::Value;
 use api_types::networking::{
-    HTTPIngressPath, HTTPIngressRuleValue, Ingress, IngressBackend, IngressLoadBalancerIngress as Point,
-    IngressLoadBalancerStatus, IngressRule, IngressServiceBackend, IngressSpec, IngressStatus, IngressTLS, PathType,
-    ServiceBackendPort,
+    HTTPIngressPath, HTTPIngressRuleValue, Ingress, IngressBackend,
+    IngressLoadBalancerIngress as Point, IngressLoadBalancerStatus, IngressRule,
+    IngressServiceBackend, IngressSpec, IngressStatus, IngressTLS, PathType, ServiceBackendPort,
 };
 use api_types::{View, typed};
 
@@ -39,7 +39,9 @@ pub static INGRESS: Kind = Kind {
             let ingress = Ingress::of(ingress);
             let annotated = ingress.metadata().annotations().contains_key(CLASS);
             if old.is_none() && annotated && !ingress.spec().has(IngressSpec::INGRESS_CLASS_NAME) {
-                warnings.say(format!("annotation {CLASS:?} is deprecated, please use 'spec.ingressClassName' instead"));
+                warnings.say(format!(
+                    "annotation {CLASS:?} is deprecated, please use 'spec.ingressClassName' instead"
+                ));
             }
             warnings.done()
         },
@@ -58,7 +60,11 @@ fn validate(object: &Value) -> Causes {
         if let Some(default) = spec.find(IngressSpec::DEFAULT_BACKEND) {
             backend(default, findings);
         } else if spec.rules().is_empty() {
-            findings.invalid(spec.at, &Value::Null, "either `defaultBackend` or `rules` must be specified");
+            findings.invalid(
+                spec.at,
+                &Value::Null,
+                "either `defaultBackend` or `rules` must be specified",
+            );
         }
         spec.field(IngressSpec::RULES).items().for_each(|one| rule(one, findings));
         for tls in spec.field(IngressSpec::TLS).items() {
@@ -74,8 +80,11 @@ fn validate(object: &Value) -> Causes {
 /// An existing Ingress may change one of its two classes before the other.
 fn validate_create(object: &Value) -> Causes {
     findings_of::<Ingress>(object, |ingress, findings| {
-        let classes =
-            ingress.metadata().annotations().get(CLASS).zip(ingress.spec().text(IngressSpec::INGRESS_CLASS_NAME));
+        let classes = ingress
+            .metadata()
+            .annotations()
+            .get(CLASS)
+            .zip(ingress.spec().text(IngressSpec::INGRESS_CLASS_NAME));
         if let Some((annotated, _)) = classes.filter(|(annotated, named)| annotated != named) {
             let message = "must match `ingressClassName` when both are specified";
             findings.invalid(Path::root("annotations").field(CLASS), annotated, message);
@@ -85,7 +94,11 @@ fn validate_create(object: &Value) -> Causes {
 
 fn validate_status(new: &Value, _old: &Value) -> Causes {
     findings_at(new, Ingress::STATUS, |status, findings| {
-        for point in status.field(IngressStatus::LOAD_BALANCER).field(IngressLoadBalancerStatus::INGRESS).items() {
+        for point in status
+            .field(IngressStatus::LOAD_BALANCER)
+            .field(IngressLoadBalancerStatus::INGRESS)
+            .items()
+        {
             point.field(Point::IP).optional_name(names::legacy_ip_address, findings);
             let host = point.field(Point::HOSTNAME);
             host.optional_name(names::dns1123_subdomain, findings);
@@ -97,7 +110,11 @@ fn validate_status(new: &Value, _old: &Value) -> Causes {
 }
 
 fn host_rule(host: &str) -> Vec<String> {
-    if host.contains('*') { names::wildcard_subdomain(host) } else { names::dns1123_subdomain(host) }
+    if host.contains('*') {
+        names::wildcard_subdomain(host)
+    } else {
+        names::dns1123_subdomain(host)
+    }
 }
 
 fn rule(rule: Cursor<'_, IngressRule>, findings: &mut Findings) {
@@ -124,7 +141,9 @@ fn path(path: Cursor<'_, HTTPIngressPath>, findings: &mut Findings) {
             if !route.starts_with('/') {
                 findings.invalid(at, route, "must be an absolute path");
             }
-            for part in ["//", "/./", "/../", "%2f", "%2F"].iter().filter(|part| route.contains(**part)) {
+            for part in
+                ["//", "/./", "/../", "%2f", "%2F"].iter().filter(|part| route.contains(**part))
+            {
                 findings.invalid(at, route, &format!("must not contain '{part}'"));
             }
             for end in ["/..", "/."].iter().filter(|end| route.ends_with(**end)) {
@@ -143,20 +162,29 @@ fn path(path: Cursor<'_, HTTPIngressPath>, findings: &mut Findings) {
 
 fn backend(backend: Cursor<'_, IngressBackend>, findings: &mut Findings) {
     match (backend.find(IngressBackend::RESOURCE), backend.find(IngressBackend::SERVICE)) {
-        (Some(_), Some(_)) => findings.invalid(backend.at, "", "cannot set both resource and service backends"),
+        (Some(_), Some(_)) => {
+            findings.invalid(backend.at, "", "cannot set both resource and service backends")
+        }
         (Some(resource), None) => typed_reference(resource, findings),
         (None, Some(found)) => service(found, backend.at, findings),
         (None, None) => findings.invalid(backend.at, "", "resource or service backend is required"),
     }
 }
 
-fn service(service: Cursor<'_, IngressServiceBackend>, at_backend: Path<'_>, findings: &mut Findings) {
+fn service(
+    service: Cursor<'_, IngressServiceBackend>,
+    at_backend: Path<'_>,
+    findings: &mut Findings,
+) {
     service.field(IngressServiceBackend::NAME).required_name(names::dns1123_label, findings);
     let port = service.field(IngressServiceBackend::PORT);
-    let (name, number) = (port.field(ServiceBackendPort::NAME), port.field(ServiceBackendPort::NUMBER));
+    let (name, number) =
+        (port.field(ServiceBackendPort::NAME), port.field(ServiceBackendPort::NUMBER));
     match (name.text(), number.integer()) {
         ("", 0) => findings.required(at_backend, "port name or number is required"),
-        ("", given) => names::port_number(given).iter().for_each(|message| number.invalid(message, findings)),
+        ("", given) => {
+            names::port_number(given).iter().for_each(|message| number.invalid(message, findings))
+        }
         (_, 0) => name.name(names::port_name, findings),
         _ => findings.invalid(at_backend, "", "cannot set both port name & port number"),
     }
@@ -166,14 +194,16 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let ingress = Ingress::of(object);
     let spec = ingress.spec();
     let class = spec.text(IngressSpec::INGRESS_CLASS_NAME).unwrap_or("<none>");
-    let hosts: Vec<&str> = spec.rules().iter().map(IngressRule::host).filter(|host| !host.is_empty()).collect();
+    let hosts: Vec<&str> =
+        spec.rules().iter().map(IngressRule::host).filter(|host| !host.is_empty()).collect();
     let hosts = match hosts.len() {
         0 => "*".to_owned(),
         1..=3 => hosts.join(","),
         _ => format!("{} + {} more...", hosts[..3].join(","), spec.rules().len() - 3),
     };
     let points = ingress.status().load_balancer().ingress().iter();
-    let addresses = points.map(|point| if point.ip().is_empty() { point.hostname() } else { point.ip() });
+    let addresses =
+        points.map(|point| if point.ip().is_empty() { point.hostname() } else { point.ip() });
     let mut addresses: Vec<&str> = addresses.filter(|address| !address.is_empty()).collect();
     addresses.sort_unstable();
     addresses.dedup();
@@ -190,13 +220,18 @@ mod tests {
     #[test]
     fn ingresses_are_judged_as_kubernetes_judges_them() {
         let check = |spec: Value, expected: &[&str]| {
-            let found: Vec<String> = validate(&json!({"spec": spec})).iter().map(ToString::to_string).collect();
+            let found: Vec<String> =
+                validate(&json!({"spec": spec})).iter().map(ToString::to_string).collect();
             assert_eq!(found, expected);
         };
         let web = json!({"service": {"name": "web", "port": {"number": 80}}});
-        let rule = |path: Value| json!({"rules": [{"host": "a.example.com", "http": {"paths": [path]}}]});
+        let rule =
+            |path: Value| json!({"rules": [{"host": "a.example.com", "http": {"paths": [path]}}]});
         check(rule(json!({"path": "/", "pathType": "Prefix", "backend": web})), &[]);
-        check(json!({}), &["spec: Invalid value: null: either `defaultBackend` or `rules` must be specified"]);
+        check(
+            json!({}),
+            &["spec: Invalid value: null: either `defaultBackend` or `rules` must be specified"],
+        );
         check(
             rule(json!({"path": "/", "backend": web})),
             &["spec.rules[0].http.paths[0].pathType: Required value: pathType must be specified"],
@@ -206,8 +241,12 @@ mod tests {
             &["spec.rules[0].http.paths[0].path: Invalid value: \"a\": must be an absolute path"],
         );
         check(
-            rule(json!({"path": "/", "pathType": "Exact", "backend": {"service": {"name": "web"}}})),
-            &["spec.rules[0].http.paths[0].backend: Required value: port name or number is required"],
+            rule(
+                json!({"path": "/", "pathType": "Exact", "backend": {"service": {"name": "web"}}}),
+            ),
+            &[
+                "spec.rules[0].http.paths[0].backend: Required value: port name or number is required",
+            ],
         );
     }
 }

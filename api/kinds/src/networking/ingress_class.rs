@@ -2,7 +2,9 @@
 
 use api_json::Value;
 use api_types::View;
-use api_types::networking::{IngressClass, IngressClassParametersReference as Parameters, IngressClassSpec as Spec};
+use api_types::networking::{
+    IngressClass, IngressClassParametersReference as Parameters, IngressClassSpec as Spec,
+};
 
 use crate::kind::{age, column, set_generation};
 use crate::validation::findings_at;
@@ -35,8 +37,13 @@ pub static INGRESS_CLASS: Kind = Kind {
     },
     name_cell: Some(|object| {
         let metadata = IngressClass::of(object).metadata();
-        let is_default = metadata.annotations().at("ingressclass.kubernetes.io/is-default-class") == "true";
-        if is_default { format!("{} (default)", metadata.name()) } else { metadata.name().to_owned() }
+        let is_default =
+            metadata.annotations().at("ingressclass.kubernetes.io/is-default-class") == "true";
+        if is_default {
+            format!("{} (default)", metadata.name())
+        } else {
+            metadata.name().to_owned()
+        }
     }),
     columns: &[column("Controller"), column("Parameters"), column("Age")],
     cells: |object, now_us| {
@@ -56,12 +63,16 @@ fn validate(object: &Value) -> Causes {
             _ if controller.is_blank() => findings.required(controller.at, ""),
             Some((host, path)) if !host.is_empty() && !path.is_empty() => {
                 findings.names(controller.at, host, names::dns1123_subdomain(host));
-                if !path.chars().all(|c| c.is_ascii_alphanumeric() || "/-._~%!$&'()*+,;=:".contains(c)) {
+                if !path
+                    .chars()
+                    .all(|c| c.is_ascii_alphanumeric() || "/-._~%!$&'()*+,;=:".contains(c))
+                {
                     let message = r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
                     findings.invalid(controller.at, path, message);
                 }
             }
-            _ => controller.invalid("must be a domain-prefixed path (such as \"acme.io/foo\")", findings),
+            _ => controller
+                .invalid("must be a domain-prefixed path (such as \"acme.io/foo\")", findings),
         }
         let Some(parameters) = spec.find(Spec::PARAMETERS) else { return };
         super::typed_reference(parameters.cast(), findings);

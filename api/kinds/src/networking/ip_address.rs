@@ -22,14 +22,20 @@ pub static IP_ADDRESS: Kind = Kind {
         validate,
         validate_update: |new, old| {
             findings_at(new, IPAddress::SPEC, |spec, findings| {
-                spec.immutable_unshown(IPAddressSpec::PARENT_REF, IPAddress::of(old).spec(), findings)
+                spec.immutable_unshown(
+                    IPAddressSpec::PARENT_REF,
+                    IPAddress::of(old).spec(),
+                    findings,
+                )
             })
         },
         ..Strategy::PLAIN
     },
     columns: &[column("ParentRef")],
     cells: |object, _| vec![parent(IPAddress::of(object).spec().parent_ref()).into()],
-    selectable: &[("spec.parentRef.name", |o| IPAddress::of(o).spec().parent_ref().name().to_owned())],
+    selectable: &[("spec.parentRef.name", |o| {
+        IPAddress::of(o).spec().parent_ref().name().to_owned()
+    })],
     name_rule: names::ip_address,
     ..Kind::BASE
 };

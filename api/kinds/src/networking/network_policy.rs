@@ -3,8 +3,9 @@
 use api_json::Value;
 use api_types::core::Protocol;
 use api_types::networking::{
-    IPBlock, NetworkPolicy, NetworkPolicyEgressRule as EgressRule, NetworkPolicyIngressRule as IngressRule,
-    NetworkPolicyPeer as Peer, NetworkPolicyPort as Port, NetworkPolicySpec as Spec, PolicyType,
+    IPBlock, NetworkPolicy, NetworkPolicyEgressRule as EgressRule,
+    NetworkPolicyIngressRule as IngressRule, NetworkPolicyPeer as Peer, NetworkPolicyPort as Port,
+    NetworkPolicySpec as Spec, PolicyType,
 };
 use api_types::{ListOf, View};
 use ipnet::IpNet;
@@ -35,7 +36,10 @@ pub static NETWORK_POLICY: Kind = Kind {
     },
     columns: &[column("Pod-Selector"), column("Age")],
     cells: |object, now_us| {
-        vec![selector::format(NetworkPolicy::of(object).spec().pod_selector().json()).into(), age(object, now_us)]
+        vec![
+            selector::format(NetworkPolicy::of(object).spec().pod_selector().json()).into(),
+            age(object, now_us),
+        ]
     },
     ..Kind::BASE
 };
@@ -46,14 +50,20 @@ fn warnings(spec: Cursor<'_, Spec>) -> Vec<String> {
         for peer in peers.items() {
             let block = peer.field(Peer::IP_BLOCK);
             warnings.cidr(block.cidr(), block.at.child(IPBlock::CIDR));
-            block.field(IPBlock::EXCEPT).items().for_each(|except| warnings.cidr(except.text(), except.at));
+            block
+                .field(IPBlock::EXCEPT)
+                .items()
+                .for_each(|except| warnings.cidr(except.text(), except.at));
         }
     });
     warnings.done()
 }
 
 /// Visits the ports and the peers of each rule, ingress first.
-fn each_rule(spec: Cursor<'_, Spec>, mut visit: impl FnMut(Cursor<'_, ListOf<Port>>, Cursor<'_, ListOf<Peer>>)) {
+fn each_rule(
+    spec: Cursor<'_, Spec>,
+    mut visit: impl FnMut(Cursor<'_, ListOf<Port>>, Cursor<'_, ListOf<Peer>>),
+) {
     for rule in spec.field(Spec::INGRESS).items() {
         visit(rule.field(IngressRule::PORTS), rule.field(IngressRule::FROM));
     }
@@ -65,8 +75,12 @@ fn each_rule(spec: Cursor<'_, Spec>, mut visit: impl FnMut(Cursor<'_, ListOf<Por
 fn set_defaults(object: &mut Value) {
     let Some(spec) = NetworkPolicy::of_mut(object).get_mut(NetworkPolicy::SPEC) else { return };
     let default_protocol = |port: &mut Port| port.set_default(Port::PROTOCOL, Protocol::Tcp);
-    spec.each_mut(Spec::INGRESS).flat_map(|rule| rule.each_mut(IngressRule::PORTS)).for_each(default_protocol);
-    spec.each_mut(Spec::EGRESS).flat_map(|rule| rule.each_mut(EgressRule::PORTS)).for_each(default_protocol);
+    spec.each_mut(Spec::INGRESS)
+        .flat_map(|rule| rule.each_mut(IngressRule::PORTS))
+        .for_each(default_protocol);
+    spec.each_mut(Spec::EGRESS)
+        .flat_map(|rule| rule.each_mut(EgressRule::PORTS))
+        .for_each(default_protocol);
     if spec.policy_types().is_empty() {
         spec.set_policy_types([PolicyType::Ingress]);
         if !spec.egress().is_empty() {
@@ -100,7 +114,10 @@ fn validate_gated(object: &Value, _: Option<&Value>, gates: &FeatureGates) -> Ca
             for peer in peers.items() {
                 let block = peer.field(Peer::IP_BLOCK);
                 block.field(IPBlock::CIDR).name(names::masked_cidr, findings);
-                block.field(IPBlock::EXCEPT).items().for_each(|except| except.name(names::masked_cidr, findings));
+                block
+                    .field(IPBlock::EXCEPT)
+                    .items()
+                    .for_each(|except| except.name(names::masked_cidr, findings));
             }
         });
     })
@@ -187,7 +204,9 @@ mod tests {
         );
         check(
             json!({"podSelector": {}, "ingress": [{"ports": [{"port": 80, "endPort": 79}]}]}),
-            &["spec.ingress[0].ports[0].endPort: Invalid value: 79: must be greater than or equal to `port`"],
+            &[
+                "spec.ingress[0].ports[0].endPort: Invalid value: 79: must be greater than or equal to `port`",
+            ],
         );
     }
 

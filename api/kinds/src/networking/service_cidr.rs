@@ -21,7 +21,9 @@ pub static SERVICE_CIDR: Kind = Kind {
     schema: "io.k8s.api.networking.v1.ServiceCIDR",
     subresources: &[status("ServiceCIDR")],
     strategy: Strategy {
-        prepare_create: |object| ServiceCIDR::of_mut(object).set_status(ServiceCIDRStatus::default()),
+        prepare_create: |object| {
+            ServiceCIDR::of_mut(object).set_status(ServiceCIDRStatus::default())
+        },
         prepare_update: keep_status,
         prepare_status: take_status_alone,
         validate_create: validate,
@@ -29,7 +31,9 @@ pub static SERVICE_CIDR: Kind = Kind {
         ..Strategy::PLAIN
     },
     columns: &[column("CIDRs"), column("Age")],
-    cells: |object, now_us| vec![ServiceCIDR::of(object).spec().cidrs().to_vec().join(",").into(), age(object, now_us)],
+    cells: |object, now_us| {
+        vec![ServiceCIDR::of(object).spec().cidrs().to_vec().join(",").into(), age(object, now_us)]
+    },
     ..Kind::BASE
 };
 
@@ -53,11 +57,14 @@ fn validate(object: &Value) -> Causes {
 /// A second range may be added.
 fn validate_update(new: &Value, old: &Value) -> Causes {
     findings_at(new, ServiceCIDR::SPEC, |spec, findings| {
-        let (after, before) = (spec.field(ServiceCIDRSpec::CIDRS), ServiceCIDR::of(old).spec().cidrs());
+        let (after, before) =
+            (spec.field(ServiceCIDRSpec::CIDRS), ServiceCIDR::of(old).spec().cidrs());
         if after.len() < before.len() || after.len() > before.len().max(2) {
             return after.invalid(IMMUTABLE, findings);
         }
-        for (range, _) in after.items().zip(before).filter(|(range, before)| range.text() != *before) {
+        for (range, _) in
+            after.items().zip(before).filter(|(range, before)| range.text() != *before)
+        {
             range.invalid(IMMUTABLE, findings);
         }
         if after.len() > before.len() {

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use api_json::Value;
 use api_types::core::{
-    AppArmorProfile, AppArmorProfileType, Container, Pod, PodSecurityContext, PodSpec, SecurityContext,
+    AppArmorProfile, AppArmorProfileType, Container, Pod, PodSecurityContext, PodSpec,
+    SecurityContext,
 };
 use api_types::meta::ObjectMeta;
 use api_types::{MapOf, View, typed};
@@ -57,8 +58,13 @@ pub(crate) fn validate(annotations: Annotations<'_>, spec: &PodSpec, findings: &
             if !containers.get_or_insert_with(names).contains(name) {
                 findings.invalid(value.at, name, "container not found");
             }
-            if !matches!(value.text(), "" | "runtime/default" | "unconfined") && !value.text().starts_with(LOCALHOST) {
-                value.invalid(&format!("invalid AppArmor profile name: {}", quoted(value.text())), findings);
+            if !matches!(value.text(), "" | "runtime/default" | "unconfined")
+                && !value.text().starts_with(LOCALHOST)
+            {
+                value.invalid(
+                    &format!("invalid AppArmor profile name: {}", quoted(value.text())),
+                    findings,
+                );
             }
         }
     }
@@ -72,7 +78,9 @@ fn is_deletion_cost(cost: &str) -> bool {
 fn tolerations(text: &str, at: Path<'_>, findings: &mut Findings) {
     let is_item = |item: &Value| item.is_object() || item.is_null();
     match api_json::from_str::<Value>(text) {
-        Ok(list) if list.is_null() || list.as_array().is_some_and(|items| items.iter().all(is_item)) => {
+        Ok(list)
+            if list.is_null() || list.as_array().is_some_and(|items| items.iter().all(is_item)) =>
+        {
             scheduling::tolerations(Cursor::new(&list, at.field(TOLERATIONS)), findings);
         }
         _ => findings.invalid(at, TOLERATIONS, "must be a list of tolerations in JSON"),
@@ -89,21 +97,32 @@ fn seccomp(profile: Cursor<'_, String>, findings: &mut Findings) {
 
 /// An update may not add, change or remove the annotations that a node has acted on.
 pub(super) fn validate_update(new: Annotations<'_>, old: &MapOf<String>, findings: &mut Findings) {
-    let changed =
-        old.iter().filter(|(key, value)| new.get(key) != Some(*value)).map(|(key, _)| (key, "remove or update"));
-    for (key, verb) in changed.chain(new.keys().filter(|key| !old.contains_key(key)).map(|key| (key, "add"))) {
+    let changed = old
+        .iter()
+        .filter(|(key, value)| new.get(key) != Some(*value))
+        .map(|(key, _)| (key, "remove or update"));
+    for (key, verb) in
+        changed.chain(new.keys().filter(|key| !old.contains_key(key)).map(|key| (key, "add")))
+    {
         if key.starts_with(APPARMOR_OF_CONTAINER) {
             findings.forbidden(new.at.key(key), &format!("may not {verb} AppArmor annotations"));
         } else if key == MIRROR {
             findings.forbidden(new.at.key(key), &format!("may not {verb} mirror pod annotation"));
         } else if key == failover::WITHIN {
-            findings.forbidden(new.at.key(key), &format!("may not {verb} the failover time of a pod that exists"));
+            findings.forbidden(
+                new.at.key(key),
+                &format!("may not {verb} the failover time of a pod that exists"),
+            );
         }
     }
 }
 
 /// A profile that is given both by an annotation and by a field must be the same in both.
-pub(crate) fn validate_profiles(annotations: &MapOf<String>, spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
+pub(crate) fn validate_profiles(
+    annotations: &MapOf<String>,
+    spec: Cursor<'_, PodSpec>,
+    findings: &mut Findings,
+) {
     if annotations.is_empty() {
         return;
     }
@@ -129,7 +148,12 @@ pub(crate) fn validate_profiles(annotations: &MapOf<String>, spec: Cursor<'_, Po
     });
 }
 
-fn same_profile(what: &str, annotation: Option<&str>, profile: Cursor<'_, AppArmorProfile>, findings: &mut Findings) {
+fn same_profile(
+    what: &str,
+    annotation: Option<&str>,
+    profile: Cursor<'_, AppArmorProfile>,
+    findings: &mut Findings,
+) {
     let (Some(annotation), Some(kind)) = (annotation, profile.type_()) else { return };
     let is_same_type = match kind {
         AppArmorProfileType::Unconfined => annotation == "unconfined",
@@ -139,12 +163,16 @@ fn same_profile(what: &str, annotation: Option<&str>, profile: Cursor<'_, AppArm
         AppArmorProfileType::Localhost => annotation.starts_with(LOCALHOST),
     };
     let mut refuse = |field: &str, part: &str| {
-        findings.forbidden(profile.at.field(field), &format!("{what} {part} in annotation and field must match"));
+        findings.forbidden(
+            profile.at.field(field),
+            &format!("{what} {part} in annotation and field must match"),
+        );
     };
     if !is_same_type {
         refuse(AppArmorProfile::TYPE.name(), "type");
     } else if kind == AppArmorProfileType::Localhost
-        && annotation.strip_prefix(LOCALHOST) != profile.read().text(AppArmorProfile::LOCALHOST_PROFILE)
+        && annotation.strip_prefix(LOCALHOST)
+            != profile.read().text(AppArmorProfile::LOCALHOST_PROFILE)
     {
         refuse(AppArmorProfile::LOCALHOST_PROFILE.name(), "profile");
     }
@@ -179,10 +207,19 @@ fn unmigrated_app_armor(
 }
 
 /// Warnings about AppArmor annotations that should be fields.
-pub(super) fn warn_of_app_armor(annotations: Annotations<'_>, spec: &PodSpec, warnings: &mut Warnings) {
+pub(super) fn warn_of_app_armor(
+    annotations: Annotations<'_>,
+    spec: &PodSpec,
+    warnings: &mut Warnings,
+) {
     let of_pod = spec.security_context().app_armor_profile();
-    for key in all_containers(spec).filter_map(|container| unmigrated_app_armor(&annotations, of_pod, container)) {
-        warnings.at(annotations.at.key(&key), "deprecated since v1.30; use the \"appArmorProfile\" field instead");
+    for key in all_containers(spec)
+        .filter_map(|container| unmigrated_app_armor(&annotations, of_pod, container))
+    {
+        warnings.at(
+            annotations.at.key(&key),
+            "deprecated since v1.30; use the \"appArmorProfile\" field instead",
+        );
     }
 }
 

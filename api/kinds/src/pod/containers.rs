@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use api_json::Value;
 use api_types::core::{
-    Container, ContainerPort, ContainerResizePolicy, ContainerRestartRule, ContainerRestartRuleOnExitCodes,
-    EphemeralContainer, PodOS, PodSpec, RestartPolicy, VolumeMount,
+    Container, ContainerPort, ContainerResizePolicy, ContainerRestartRule,
+    ContainerRestartRuleOnExitCodes, EphemeralContainer, PodOS, PodSpec, RestartPolicy,
+    VolumeMount,
 };
 use api_types::{Field, ListOf, View};
 
@@ -65,7 +66,10 @@ pub(super) fn validate(spec: Cursor<'_, PodSpec>, pod: &PodScope<'_>, findings: 
             for policy in container.field(Container::RESIZE_POLICY).items() {
                 let restart = policy.field(ContainerResizePolicy::RESTART_POLICY);
                 if restart.text() == "RestartContainer" {
-                    restart.invalid("must not be set to 'RestartContainer' for non-sidecar initContainers", findings);
+                    restart.invalid(
+                        "must not be set to 'RestartContainer' for non-sidecar initContainers",
+                        findings,
+                    );
                 }
             }
         }
@@ -86,10 +90,15 @@ const NOT_EPHEMERAL: &[Field<EphemeralContainer, Value>] = &[
 ];
 
 /// Findings about `ephemeralContainers` of a spec.
-pub(super) fn validate_ephemeral(spec: Cursor<'_, PodSpec>, pod: &PodScope<'_>, findings: &mut Findings) {
+pub(super) fn validate_ephemeral(
+    spec: Cursor<'_, PodSpec>,
+    pod: &PodScope<'_>,
+    findings: &mut Findings,
+) {
     const NEVER: &str = "cannot be set for an Ephemeral Container";
     let Some(list) = spec.find(PodSpec::EPHEMERAL_CONTAINERS) else { return };
-    let others: BTreeSet<&str> = spec.containers().iter().chain(spec.init_containers()).map(Container::name).collect();
+    let others: BTreeSet<&str> =
+        spec.containers().iter().chain(spec.init_containers()).map(Container::name).collect();
     let mut names = others.clone();
     for container in list.items() {
         common(container.cast(), pod, findings);
@@ -126,12 +135,18 @@ fn is_set(name: Field<EphemeralContainer, Value>, container: &EphemeralContainer
         Value::Null => false,
         Value::Array(items) => !items.is_empty(),
         // Go holds this struct in place, and the others behind pointers.
-        Value::Object(map) => !map.is_empty() || name.name() != EphemeralContainer::RESOURCES.name(),
+        Value::Object(map) => {
+            !map.is_empty() || name.name() != EphemeralContainer::RESOURCES.name()
+        }
         _ => true,
     }
 }
 
-fn unique_name<'a>(container: Cursor<'a, Container>, names: &mut BTreeSet<&'a str>, findings: &mut Findings) {
+fn unique_name<'a>(
+    container: Cursor<'a, Container>,
+    names: &mut BTreeSet<&'a str>,
+    findings: &mut Findings,
+) {
     let name = container.read().name();
     if !names.insert(name) {
         findings.duplicate(container.at.child(Container::NAME), name);
@@ -141,7 +156,9 @@ fn unique_name<'a>(container: Cursor<'a, Container>, names: &mut BTreeSet<&'a st
 fn common(container: Cursor<'_, Container>, pod: &PodScope<'_>, findings: &mut Findings) {
     container.field(Container::NAME).required_name(names::dns1123_label, findings);
     container.field(Container::IMAGE).require("", findings);
-    container.field(Container::TERMINATION_MESSAGE_POLICY).required_one_of(MESSAGE_POLICIES, findings);
+    container
+        .field(Container::TERMINATION_MESSAGE_POLICY)
+        .required_one_of(MESSAGE_POLICIES, findings);
     ports(container.field(Container::PORTS), findings);
     env::validate(container.field(Container::ENV), findings);
     env::validate_from(container.field(Container::ENV_FROM), findings);
@@ -166,7 +183,8 @@ fn ports(ports: Cursor<'_, ListOf<ContainerPort>>, findings: &mut Findings) {
             }
             findings.names(at, name, messages);
         }
-        let (own, on_host) = (port.field(ContainerPort::CONTAINER_PORT), port.field(ContainerPort::HOST_PORT));
+        let (own, on_host) =
+            (port.field(ContainerPort::CONTAINER_PORT), port.field(ContainerPort::HOST_PORT));
         match own.integer() {
             0 => findings.required(own.at, ""),
             _ => port_number(own, findings),
@@ -178,13 +196,22 @@ fn ports(ports: Cursor<'_, ListOf<ContainerPort>>, findings: &mut Findings) {
     }
 }
 
-fn host_ports(container: Cursor<'_, Container>, taken: &mut BTreeSet<String>, findings: &mut Findings) {
+fn host_ports(
+    container: Cursor<'_, Container>,
+    taken: &mut BTreeSet<String>,
+    findings: &mut Findings,
+) {
     for port in container.field(Container::PORTS).items() {
         let number = port.field(ContainerPort::HOST_PORT);
         if number.integer() == 0 {
             continue;
         }
-        let id = format!("{}/{}/{}", port.field(ContainerPort::PROTOCOL).text(), port.host_ip(), number.integer());
+        let id = format!(
+            "{}/{}/{}",
+            port.field(ContainerPort::PROTOCOL).text(),
+            port.host_ip(),
+            number.integer()
+        );
         if let Some(id) = taken.replace(id) {
             findings.duplicate(number.at, id.as_str());
         }
@@ -198,8 +225,10 @@ fn hooks_and_probes(container: Cursor<'_, Container>, pod: &PodScope<'_>, findin
 
 /// The restart policy of a single container, and its rules (KEP-5307).
 fn restarts(container: Cursor<'_, Container>, findings: &mut Findings) {
-    let (policy, rules) =
-        (container.field(Container::RESTART_POLICY), container.field(Container::RESTART_POLICY_RULES));
+    let (policy, rules) = (
+        container.field(Container::RESTART_POLICY),
+        container.field(Container::RESTART_POLICY_RULES),
+    );
     if policy.is_set() {
         policy.one_of(RESTART_POLICIES, findings);
     } else if !rules.is_empty() {
@@ -213,13 +242,19 @@ fn restarts(container: Cursor<'_, Container>, findings: &mut Findings) {
         if codes.require("must be specified", findings) {
             let operator = codes.field(ContainerRestartRuleOnExitCodes::OPERATOR);
             findings.one_of(operator.at, operator.text(), &["In", "NotIn"]);
-            codes.field(ContainerRestartRuleOnExitCodes::VALUES).max_items(EXIT_CODES_MAX, findings);
+            codes
+                .field(ContainerRestartRuleOnExitCodes::VALUES)
+                .max_items(EXIT_CODES_MAX, findings);
         }
     }
 }
 
 /// Most findings name the list, not the item or its field.
-fn resize_policy(list: Cursor<'_, ListOf<ContainerResizePolicy>>, pod: &PodScope<'_>, findings: &mut Findings) {
+fn resize_policy(
+    list: Cursor<'_, ListOf<ContainerResizePolicy>>,
+    pod: &PodScope<'_>,
+    findings: &mut Findings,
+) {
     let mut seen = BTreeSet::new();
     for policy in list.items() {
         if !seen.insert(policy.read().resource_name()) {
@@ -230,7 +265,11 @@ fn resize_policy(list: Cursor<'_, ListOf<ContainerResizePolicy>>, pod: &PodScope
         let restart = policy.field(ContainerResizePolicy::RESTART_POLICY).shown_at(list.at);
         restart.required_one_of(&["NotRequired", "RestartContainer"], findings);
         if pod.restart_policy == Some(RestartPolicy::Never) && restart.text() != "NotRequired" {
-            findings.invalid(list.at, restart.text(), "must be 'NotRequired' when pod `restartPolicy` is 'Never'");
+            findings.invalid(
+                list.at,
+                restart.text(),
+                "must be 'NotRequired' when pod `restartPolicy` is 'Never'",
+            );
         }
     }
 }

@@ -2,12 +2,13 @@
 
 use api_json::Value;
 use api_types::core::{
-    ConfigMapVolumeSource, Container, ContainerPort, ContainerStatus, DNSPolicy, DownwardAPIProjection,
-    DownwardAPIVolumeFile, DownwardAPIVolumeSource, EmptyDirVolumeSource, EnvVar, EnvVarSource, EphemeralVolumeSource,
-    FileKeySelector, GRPCAction, HTTPGetAction, ImageVolumeSource, Lifecycle, LifecycleHandler, ObjectFieldSelector,
-    PersistentVolumeClaimTemplate, Pod, PodIP, PodSpec, PodStatus, Probe, ProjectedVolumeSource, Protocol,
-    ResourceFieldSelector, ResourceRequirements, RestartPolicy, SecretVolumeSource, ServiceAccountTokenProjection,
-    TerminationMessagePolicy, URIScheme, Volume, VolumeProjection,
+    ConfigMapVolumeSource, Container, ContainerPort, ContainerStatus, DNSPolicy,
+    DownwardAPIProjection, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EmptyDirVolumeSource,
+    EnvVar, EnvVarSource, EphemeralVolumeSource, FileKeySelector, GRPCAction, HTTPGetAction,
+    ImageVolumeSource, Lifecycle, LifecycleHandler, ObjectFieldSelector,
+    PersistentVolumeClaimTemplate, Pod, PodIP, PodSpec, PodStatus, Probe, ProjectedVolumeSource,
+    Protocol, ResourceFieldSelector, ResourceRequirements, RestartPolicy, SecretVolumeSource,
+    ServiceAccountTokenProjection, TerminationMessagePolicy, URIScheme, Volume, VolumeProjection,
 };
 use api_types::{MapOf, View, fill, typed};
 
@@ -34,7 +35,11 @@ pub(super) fn pod(pod: &mut Value) {
     for list in CONTAINER_LISTS {
         for container in spec.each_mut(list) {
             // What is limited and not requested is requested at its limit. In pods only, not in templates.
-            default_amounts(container.resources_mut(), ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS);
+            default_amounts(
+                container.resources_mut(),
+                ResourceRequirements::REQUESTS,
+                ResourceRequirements::LIMITS,
+            );
             if host_network {
                 container.each_mut(Container::PORTS).for_each(use_host_port);
             }
@@ -88,10 +93,17 @@ fn container(container: &mut Container) {
     }
     if let Some(lifecycle) = container.get_mut(Container::LIFECYCLE) {
         for hook in [Lifecycle::POST_START, Lifecycle::PRE_STOP] {
-            http_get(lifecycle.get_mut(hook).and_then(|handler| handler.get_mut(LifecycleHandler::HTTP_GET)));
+            http_get(
+                lifecycle
+                    .get_mut(hook)
+                    .and_then(|handler| handler.get_mut(LifecycleHandler::HTTP_GET)),
+            );
         }
     }
-    for from in container.each_mut(Container::ENV).filter_map(|variable| variable.get_mut(EnvVar::VALUE_FROM)) {
+    for from in container
+        .each_mut(Container::ENV)
+        .filter_map(|variable| variable.get_mut(EnvVar::VALUE_FROM))
+    {
         field_ref(from.get_mut(EnvVarSource::FIELD_REF));
         resource_ref(from.get_mut(EnvVarSource::RESOURCE_FIELD_REF));
         if let Some(key) = from.get_mut(EnvVarSource::FILE_KEY_REF) {
@@ -196,7 +208,10 @@ fn canonicalize_status(status: &mut PodStatus) {
     for list in STATUS_LISTS {
         for container in status.each_mut(list) {
             canonicalize_list(container.get_mut(ContainerStatus::ALLOCATED_RESOURCES));
-            container.get_mut(ContainerStatus::RESOURCES).into_iter().for_each(canonicalize_resources);
+            container
+                .get_mut(ContainerStatus::RESOURCES)
+                .into_iter()
+                .for_each(canonicalize_resources);
         }
     }
 }
@@ -230,7 +245,10 @@ mod tests {
         let container = &object["spec"]["containers"][0];
         assert_eq!(container["imagePullPolicy"], "Always");
         assert_eq!(container["ports"][0]["protocol"], "TCP");
-        assert_eq!(container["resources"], json!({"limits": {"cpu": "500m"}, "requests": {"cpu": "500m"}}));
+        assert_eq!(
+            container["resources"],
+            json!({"limits": {"cpu": "500m"}, "requests": {"cpu": "500m"}})
+        );
         assert_eq!(container["env"][0]["valueFrom"]["resourceFieldRef"]["divisor"], "0");
         assert_eq!(
             container["readinessProbe"],
@@ -253,8 +271,7 @@ mod tests {
 
     #[test]
     fn templates_do_not_request_what_they_limit() {
-        let mut spec =
-            json!({"containers": [{"name": "c", "image": "i:1", "resources": {"limits": {"memory": "1024Mi"}}}]});
+        let mut spec = json!({"containers": [{"name": "c", "image": "i:1", "resources": {"limits": {"memory": "1024Mi"}}}]});
         pod_spec(PodSpec::of_mut(&mut spec));
         assert_eq!(spec["containers"][0]["resources"], json!({"limits": {"memory": "1Gi"}}));
         assert!(spec.get("enableServiceLinks").is_none());

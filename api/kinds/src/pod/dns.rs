@@ -14,15 +14,20 @@ const HOSTNAME_BYTES_MAX: usize = 64;
 /// Findings about `dnsConfig`.
 pub(super) fn config(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
     let config = spec.field(PodSpec::DNS_CONFIG);
-    let (servers, searches) = (config.field(PodDNSConfig::NAMESERVERS), config.field(PodDNSConfig::SEARCHES));
+    let (servers, searches) =
+        (config.field(PodDNSConfig::NAMESERVERS), config.field(PodDNSConfig::SEARCHES));
     if spec.dns_policy() == Some(DNSPolicy::None)
         && !(config.require("must provide `dnsConfig` when `dnsPolicy` is None", findings)
-            && servers.require("must provide at least one DNS nameserver when `dnsPolicy` is None", findings))
+            && servers.require(
+                "must provide at least one DNS nameserver when `dnsPolicy` is None",
+                findings,
+            ))
     {
         return;
     }
     if servers.len() > NAMESERVERS_MAX {
-        servers.invalid(&format!("must not have more than {NAMESERVERS_MAX} nameservers"), findings);
+        servers
+            .invalid(&format!("must not have more than {NAMESERVERS_MAX} nameservers"), findings);
     }
     for server in servers.items() {
         server.name(names::legacy_ip_address, findings);
@@ -31,15 +36,18 @@ pub(super) fn config(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
         searches.invalid(&format!("must not have more than {SEARCHES_MAX} search paths"), findings);
     }
     if searches.iter().collect::<Vec<_>>().join(" ").len() > SEARCH_CHARS_MAX {
-        let message =
-            format!("must not have more than {SEARCH_CHARS_MAX} characters (including spaces) in the search list");
+        let message = format!(
+            "must not have more than {SEARCH_CHARS_MAX} characters (including spaces) in the search list"
+        );
         searches.invalid(&message, findings);
     }
     for search in searches.items().filter(|search| search.text() != ".") {
         let name = search.text().strip_suffix('.').unwrap_or(search.text());
         findings.names(search.at, name, names::dns1123_subdomain_with_underscore(name));
     }
-    for option in config.field(PodDNSConfig::OPTIONS).items().filter(|option| option.name().is_empty()) {
+    for option in
+        config.field(PodDNSConfig::OPTIONS).items().filter(|option| option.name().is_empty())
+    {
         findings.required(option.at, "must not be empty");
     }
 }

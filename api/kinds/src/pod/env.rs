@@ -23,11 +23,21 @@ const ENV_FIELDS: &[&str] = &[
     "status.podIPs",
 ];
 /// Fields that a file of the downward API may show.
-pub(super) const FILE_FIELDS: &[&str] =
-    &["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
+pub(super) const FILE_FIELDS: &[&str] = &[
+    "metadata.annotations",
+    "metadata.labels",
+    "metadata.name",
+    "metadata.namespace",
+    "metadata.uid",
+];
 /// Fields that the API knows at all.
-const KNOWN_FIELDS: &[&str] =
-    &["spec.restartPolicy", "spec.schedulerName", "status.phase", "metadata.annotations", "metadata.labels"];
+const KNOWN_FIELDS: &[&str] = &[
+    "spec.restartPolicy",
+    "spec.schedulerName",
+    "status.phase",
+    "metadata.annotations",
+    "metadata.labels",
+];
 const RESOURCES: &[&str] = &[
     "limits.cpu",
     "limits.ephemeral-storage",
@@ -36,7 +46,8 @@ const RESOURCES: &[&str] = &[
     "requests.ephemeral-storage",
     "requests.memory",
 ];
-const BYTES_DIVISORS: &[&str] = &["1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei"];
+const BYTES_DIVISORS: &[&str] =
+    &["1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei"];
 
 /// Findings about the variables of a container.
 pub(super) fn validate(variables: Cursor<'_, ListOf<EnvVar>>, findings: &mut Findings) {
@@ -50,14 +61,19 @@ pub(super) fn validate(variables: Cursor<'_, ListOf<EnvVar>>, findings: &mut Fin
 
 fn value_from(from: Cursor<'_, EnvVarSource>, value: &str, findings: &mut Findings) {
     let checked = [
-        from.find(EnvVarSource::FIELD_REF).map(|reference| field_ref(reference, ENV_FIELDS, findings)),
-        from.find(EnvVarSource::RESOURCE_FIELD_REF).map(|reference| resource_ref(reference, false, findings)),
+        from.find(EnvVarSource::FIELD_REF)
+            .map(|reference| field_ref(reference, ENV_FIELDS, findings)),
+        from.find(EnvVarSource::RESOURCE_FIELD_REF)
+            .map(|reference| resource_ref(reference, false, findings)),
         from.find(EnvVarSource::CONFIG_MAP_KEY_REF).map(|reference| key_ref(reference, findings)),
-        from.find(EnvVarSource::SECRET_KEY_REF).map(|reference| key_ref(reference.cast(), findings)),
+        from.find(EnvVarSource::SECRET_KEY_REF)
+            .map(|reference| key_ref(reference.cast(), findings)),
         from.find(EnvVarSource::FILE_KEY_REF).map(|reference| file_key(reference, findings)),
     ];
     let message = match checked.iter().flatten().count() {
-        0 => "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`",
+        0 => {
+            "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`"
+        }
         _ if !value.is_empty() => "may not be specified when `value` is not empty",
         1 => return,
         _ => "may not have more than one field specified at a time",
@@ -84,7 +100,8 @@ pub(super) fn validate_from(sources: Cursor<'_, ListOf<EnvFromSource>>, findings
     let rule = |name: &str| names::dns1123_subdomain(&names::masked(name));
     for source in sources.items() {
         source.field(EnvFromSource::PREFIX).optional_name(names::env_name, findings);
-        let (config_map, secret) = (source.find(EnvFromSource::CONFIG_MAP_REF), source.find(EnvFromSource::SECRET_REF));
+        let (config_map, secret) =
+            (source.find(EnvFromSource::CONFIG_MAP_REF), source.find(EnvFromSource::SECRET_REF));
         if let Some(config_map) = config_map {
             config_map.field(ConfigMapEnvSource::NAME).required_name(rule, findings);
         }
@@ -92,23 +109,38 @@ pub(super) fn validate_from(sources: Cursor<'_, ListOf<EnvFromSource>>, findings
             secret.field(SecretEnvSource::NAME).required_name(rule, findings);
         }
         match (config_map, secret) {
-            (None, None) => findings.invalid(sources.at, "", "must specify one of: `configMapRef` or `secretRef`"),
-            (Some(_), Some(_)) => {
-                findings.invalid(sources.at, "", "may not have more than one field specified at a time")
-            }
+            (None, None) => findings.invalid(
+                sources.at,
+                "",
+                "must specify one of: `configMapRef` or `secretRef`",
+            ),
+            (Some(_), Some(_)) => findings.invalid(
+                sources.at,
+                "",
+                "may not have more than one field specified at a time",
+            ),
             _ => {}
         }
     }
 }
 
 /// Findings about a `fieldRef` that may name one of these fields.
-pub(super) fn field_ref(reference: Cursor<'_, ObjectFieldSelector>, supported: &[&str], findings: &mut Findings) {
+pub(super) fn field_ref(
+    reference: Cursor<'_, ObjectFieldSelector>,
+    supported: &[&str],
+    findings: &mut Findings,
+) {
     let selected = reference.field(ObjectFieldSelector::FIELD_PATH);
-    if !reference.field(ObjectFieldSelector::API_VERSION).require("", findings) || !selected.require("", findings) {
+    if !reference.field(ObjectFieldSelector::API_VERSION).require("", findings)
+        || !selected.require("", findings)
+    {
         return;
     }
     if reference.api_version() != "v1" {
-        let message = format!("error converting fieldPath: unsupported pod version: {}", reference.api_version());
+        let message = format!(
+            "error converting fieldPath: unsupported pod version: {}",
+            reference.api_version()
+        );
         return selected.invalid(&message, findings);
     }
     // The name of this field before version 1.
@@ -120,7 +152,9 @@ pub(super) fn field_ref(reference: Cursor<'_, ObjectFieldSelector>, supported: &
                 findings.names(reference.at, &key, names::qualified_name(&key))
             }
             _ => {
-                let message = format!("error converting fieldPath: field label does not support subscript: {path}");
+                let message = format!(
+                    "error converting fieldPath: field label does not support subscript: {path}"
+                );
                 selected.invalid(&message, findings);
             }
         }
@@ -128,16 +162,27 @@ pub(super) fn field_ref(reference: Cursor<'_, ObjectFieldSelector>, supported: &
         if ENV_FIELDS.contains(&path) || KNOWN_FIELDS.contains(&path) {
             findings.unsupported(selected.at, path, supported);
         } else {
-            selected.invalid(&format!("error converting fieldPath: field label not supported: {path}"), findings);
+            selected.invalid(
+                &format!("error converting fieldPath: field label not supported: {path}"),
+                findings,
+            );
         }
     }
 }
 
 /// Findings about a `resourceFieldRef`; in a file it must name its container.
-pub(super) fn resource_ref(reference: Cursor<'_, ResourceFieldSelector>, in_file: bool, findings: &mut Findings) {
+pub(super) fn resource_ref(
+    reference: Cursor<'_, ResourceFieldSelector>,
+    in_file: bool,
+    findings: &mut Findings,
+) {
     let resource = reference.field(ResourceFieldSelector::RESOURCE);
-    let huge = ["limits.hugepages-", "requests.hugepages-"].iter().any(|prefix| resource.text().starts_with(prefix));
-    if (!in_file || reference.field(ResourceFieldSelector::CONTAINER_NAME).require("", findings)) && !huge {
+    let huge = ["limits.hugepages-", "requests.hugepages-"]
+        .iter()
+        .any(|prefix| resource.text().starts_with(prefix));
+    if (!in_file || reference.field(ResourceFieldSelector::CONTAINER_NAME).require("", findings))
+        && !huge
+    {
         resource.required_one_of(RESOURCES, findings);
     }
     divisor(reference.field(ResourceFieldSelector::DIVISOR), resource.text(), huge, findings);
@@ -152,7 +197,10 @@ fn divisor(field: Cursor<'_, Amount>, resource: &str, huge: bool, findings: &mut
         )
     };
     let (supported, message) = match resource.split_once('.').map_or("", |(_, name)| name) {
-        "cpu" => (&["1m", "1"][..], "only divisor's values 1m and 1 are supported with the cpu resource".to_owned()),
+        "cpu" => (
+            &["1m", "1"][..],
+            "only divisor's values 1m and 1 are supported with the cpu resource".to_owned(),
+        ),
         "memory" => (BYTES_DIVISORS, bytes("memory")),
         "ephemeral-storage" => (BYTES_DIVISORS, bytes("local ephemeral storage")),
         _ if huge => (BYTES_DIVISORS, bytes("hugepages")),

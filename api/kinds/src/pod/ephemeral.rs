@@ -27,7 +27,8 @@ pub fn prepare(new: &mut Value, old: &Value) {
     if let Some(spec) = pod.get_mut(Pod::SPEC) {
         spec.copy_from(wanted.spec(), PodSpec::EPHEMERAL_CONTAINERS);
     }
-    if let (Some(metadata), Some(managers)) = (pod.get_mut(Pod::METADATA), wanted.metadata().managed_fields().present())
+    if let (Some(metadata), Some(managers)) =
+        (pod.get_mut(Pod::METADATA), wanted.metadata().managed_fields().present())
     {
         metadata.set_managed_fields(managers);
     }
@@ -41,7 +42,8 @@ pub fn validate_update(new: &Value, old: &Value) -> Causes {
             return findings.forbidden(pod.at, "static pods do not support ephemeral containers");
         }
         let spec = pod.field(Pod::SPEC);
-        let (list, old) = (spec.field(PodSpec::EPHEMERAL_CONTAINERS), Pod::of(old).spec().ephemeral_containers());
+        let (list, old) =
+            (spec.field(PodSpec::EPHEMERAL_CONTAINERS), Pod::of(old).spec().ephemeral_containers());
         if list.len() > old.len() {
             list.max_items(CONTAINERS_MAX, findings);
         }
@@ -53,7 +55,10 @@ pub fn validate_update(new: &Value, old: &Value) -> Causes {
                 Some(after) if !same(after.json(), before.json()) => "changed",
                 Some(_) => continue,
             };
-            findings.forbidden(list.at, &format!("existing ephemeral containers {name:?} may not be {message}\n"));
+            findings.forbidden(
+                list.at,
+                &format!("existing ephemeral containers {name:?} may not be {message}\n"),
+            );
         }
     })
 }

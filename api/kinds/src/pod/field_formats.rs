@@ -12,8 +12,11 @@ pub(super) const CONTAINER_LISTS: [Field<PodSpec, ListOf<Container>>; 2] =
     [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS];
 
 /// The statuses of all containers.
-pub(super) const STATUS_LISTS: [Field<PodStatus, ListOf<ContainerStatus>>; 3] =
-    [PodStatus::CONTAINER_STATUSES, PodStatus::INIT_CONTAINER_STATUSES, PodStatus::EPHEMERAL_CONTAINER_STATUSES];
+pub(super) const STATUS_LISTS: [Field<PodStatus, ListOf<ContainerStatus>>; 3] = [
+    PodStatus::CONTAINER_STATUSES,
+    PodStatus::INIT_CONTAINER_STATUSES,
+    PodStatus::EPHEMERAL_CONTAINER_STATUSES,
+];
 
 /// All containers of a spec, in the order in which they start.
 pub(super) fn all_containers(spec: &PodSpec) -> impl Iterator<Item = &Container> {
@@ -22,7 +25,10 @@ pub(super) fn all_containers(spec: &PodSpec) -> impl Iterator<Item = &Container>
 }
 
 /// Visits all containers of a spec with their paths, in the order in which they start.
-pub(super) fn each_container(spec: Cursor<'_, PodSpec>, visit: &mut dyn FnMut(Cursor<'_, Container>)) {
+pub(super) fn each_container(
+    spec: Cursor<'_, PodSpec>,
+    visit: &mut dyn FnMut(Cursor<'_, Container>),
+) {
     let ephemeral = spec.field(PodSpec::EPHEMERAL_CONTAINERS).cast();
     for list in [spec.field(PodSpec::INIT_CONTAINERS), spec.field(PodSpec::CONTAINERS), ephemeral] {
         list.items().for_each(&mut *visit);

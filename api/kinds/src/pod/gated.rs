@@ -4,10 +4,11 @@
 use api_json::Value;
 use api_types::View;
 use api_types::core::{
-    Container, ContainerRestartRule, ContainerStatus, EmptyDirVolumeSource, EnvVar, EnvVarSource, GRPCAction,
-    HTTPGetAction, KeyToPath, Lifecycle, LifecycleHandler, Pod, PodSpec, PodStatus, PodTemplateSpec, Probe,
-    ProjectedVolumeSource as Projected, ResourceHealth, ResourceStatus, SecretProjection, SecretVolumeSource,
-    ServiceAccountTokenProjection, TopologySpreadConstraint, Volume, VolumeMount, VolumeMountStatus, VolumeProjection,
+    Container, ContainerRestartRule, ContainerStatus, EmptyDirVolumeSource, EnvVar, EnvVarSource,
+    GRPCAction, HTTPGetAction, KeyToPath, Lifecycle, LifecycleHandler, Pod, PodSpec, PodStatus,
+    PodTemplateSpec, Probe, ProjectedVolumeSource as Projected, ResourceHealth, ResourceStatus,
+    SecretProjection, SecretVolumeSource, ServiceAccountTokenProjection, TopologySpreadConstraint,
+    Volume, VolumeMount, VolumeMountStatus, VolumeProjection,
 };
 
 use super::{annotations, scheduling};
@@ -58,7 +59,9 @@ const OF_SPEC: GatedFields = &[
                 KeyToPath::USER
             ],
             of_projections![
-                VolumeProjection::SECRET | VolumeProjection::CONFIG_MAP | VolumeProjection::DOWNWARD_API,
+                VolumeProjection::SECRET
+                    | VolumeProjection::CONFIG_MAP
+                    | VolumeProjection::DOWNWARD_API,
                 SecretProjection::ITEMS,
                 KeyToPath::USER
             ],
@@ -70,10 +73,19 @@ const OF_SPEC: GatedFields = &[
             ],
         ],
     ),
-    (Gate::ClusterTrustBundleProjection, &[of_projections![VolumeProjection::CLUSTER_TRUST_BUNDLE]]),
+    (
+        Gate::ClusterTrustBundleProjection,
+        &[of_projections![VolumeProjection::CLUSTER_TRUST_BUNDLE]],
+    ),
     (Gate::ContainerStopSignals, &[of_containers![Container::LIFECYCLE, Lifecycle::STOP_SIGNAL]]),
-    (Gate::EmptyDirVolumeMode, &[fields![PodSpec::VOLUMES, Volume::EMPTY_DIR, EmptyDirVolumeSource::MODE]]),
-    (Gate::EnvFiles, &[of_containers![Container::ENV, EnvVar::VALUE_FROM, EnvVarSource::FILE_KEY_REF]]),
+    (
+        Gate::EmptyDirVolumeMode,
+        &[fields![PodSpec::VOLUMES, Volume::EMPTY_DIR, EmptyDirVolumeSource::MODE]],
+    ),
+    (
+        Gate::EnvFiles,
+        &[of_containers![Container::ENV, EnvVar::VALUE_FROM, EnvVarSource::FILE_KEY_REF]],
+    ),
     (Gate::EvictionRequestAPI, &[fields![PodSpec::EVICTION_RESPONDERS]]),
     (Gate::GenericWorkload, &[fields![PodSpec::SCHEDULING_GROUP]]),
     (
@@ -102,18 +114,33 @@ const OF_SPEC: GatedFields = &[
     ),
     (
         Gate::MatchLabelKeysInPodTopologySpread,
-        &[fields![PodSpec::TOPOLOGY_SPREAD_CONSTRAINTS, TopologySpreadConstraint::MATCH_LABEL_KEYS]],
+        &[fields![
+            PodSpec::TOPOLOGY_SPREAD_CONSTRAINTS,
+            TopologySpreadConstraint::MATCH_LABEL_KEYS
+        ]],
     ),
     (Gate::PodCertificateRequest, &[of_projections![VolumeProjection::POD_CERTIFICATE]]),
     (Gate::PodLevelResources, &[fields![PodSpec::RESOURCES]]),
-    (Gate::VolumeBindMountOptions, &[of_containers![Container::VOLUME_MOUNTS, VolumeMount::BIND_MOUNT_OPTIONS]]),
+    (
+        Gate::VolumeBindMountOptions,
+        &[of_containers![Container::VOLUME_MOUNTS, VolumeMount::BIND_MOUNT_OPTIONS]],
+    ),
 ];
 
 const OF_STATUS: GatedFields = &[
     (Gate::CSIVolumeHealth, &[fields![PodStatus::VOLUME_HEALTH]]),
-    (Gate::DRANodeAllocatableResources, &[fields![PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES]]),
-    (Gate::ImageVolumeWithDigest, &[of_statuses![ContainerStatus::VOLUME_MOUNTS, VolumeMountStatus::VOLUME_STATUS]]),
-    (Gate::InPlacePodLevelResourcesVerticalScaling, &[fields![PodStatus::RESOURCES | PodStatus::ALLOCATED_RESOURCES]]),
+    (
+        Gate::DRANodeAllocatableResources,
+        &[fields![PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES]],
+    ),
+    (
+        Gate::ImageVolumeWithDigest,
+        &[of_statuses![ContainerStatus::VOLUME_MOUNTS, VolumeMountStatus::VOLUME_STATUS]],
+    ),
+    (
+        Gate::InPlacePodLevelResourcesVerticalScaling,
+        &[fields![PodStatus::RESOURCES | PodStatus::ALLOCATED_RESOURCES]],
+    ),
     (Gate::ResourceHealthStatus, &[of_statuses![ContainerStatus::ALLOCATED_RESOURCES_STATUS]]),
     (
         Gate::ResourceHealthStatusMessage,
@@ -128,14 +155,22 @@ const OF_STATUS: GatedFields = &[
 /// Drops the disabled fields of a pod.
 pub(super) fn drop_from_pod(new: &mut Value, old: Option<&Value>, gates: &FeatureGates) {
     // A pod has the metadata and the spec of a template.
-    drop_from_template(PodTemplateSpec::of_mut(new), old.map_or(PodTemplateSpec::absent(), PodTemplateSpec::of), gates);
+    drop_from_template(
+        PodTemplateSpec::of_mut(new),
+        old.map_or(PodTemplateSpec::absent(), PodTemplateSpec::of),
+        gates,
+    );
     if let (Some(status), Some(old)) = (Pod::of_mut(new).get_mut(Pod::STATUS), old) {
         drop_gated(status.json_mut(), Some(Pod::of(old).status().json()), gates, OF_STATUS);
     }
 }
 
 /// Drops the disabled fields of a template. `old` is absent for a new object.
-pub(crate) fn drop_from_template(new: &mut PodTemplateSpec, old: &PodTemplateSpec, gates: &FeatureGates) {
+pub(crate) fn drop_from_template(
+    new: &mut PodTemplateSpec,
+    old: &PodTemplateSpec,
+    gates: &FeatureGates,
+) {
     // They are part of a template's hash, so those that are stored stay.
     if new.metadata().annotations() != old.metadata().annotations() {
         new.get_mut(PodTemplateSpec::METADATA).into_iter().for_each(annotations::drop_obsolete);
@@ -150,10 +185,12 @@ pub(crate) fn drop_from_template(new: &mut PodTemplateSpec, old: &PodTemplateSpe
 
 /// Restart policies of single containers, other than that which makes a sidecar.
 fn drop_restart_rules(new: &mut PodSpec, old: &PodSpec) {
-    let is_sidecar = |container: &Container| container.text(Container::RESTART_POLICY) == Some("Always");
+    let is_sidecar =
+        |container: &Container| container.text(Container::RESTART_POLICY) == Some("Always");
     let has_policy = |container: &Container| container.has(Container::RESTART_POLICY);
-    let has_rules =
-        |init: &Container| (has_policy(init) && !is_sidecar(init)) || !init.restart_policy_rules().is_empty();
+    let has_rules = |init: &Container| {
+        (has_policy(init) && !is_sidecar(init)) || !init.restart_policy_rules().is_empty()
+    };
     if old.containers().iter().any(has_policy) || old.init_containers().iter().any(has_rules) {
         return;
     }
@@ -169,12 +206,18 @@ fn drop_restart_rules(new: &mut PodSpec, old: &PodSpec) {
 
 /// Whether a spec needs RestartAllContainersOnContainerExits.
 fn restarts_all(spec: &PodSpec) -> bool {
-    let mut rules = spec.containers().iter().chain(spec.init_containers()).flat_map(Container::restart_policy_rules);
-    rules.any(|rule| rule.action() == RESTART_ALL) || spec.init_containers().iter().any(is_sidecar_with_rules)
+    let mut rules = spec
+        .containers()
+        .iter()
+        .chain(spec.init_containers())
+        .flat_map(Container::restart_policy_rules);
+    rules.any(|rule| rule.action() == RESTART_ALL)
+        || spec.init_containers().iter().any(is_sidecar_with_rules)
 }
 
 fn is_sidecar_with_rules(init: &Container) -> bool {
-    init.text(Container::RESTART_POLICY) == Some("Always") && !init.restart_policy_rules().is_empty()
+    init.text(Container::RESTART_POLICY) == Some("Always")
+        && !init.restart_policy_rules().is_empty()
 }
 
 fn refuse_restart_of_all(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
@@ -196,15 +239,24 @@ fn refuse_restart_of_all(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
 }
 
 /// Findings about values of a spec that need a gate. `old` is absent for a new object.
-pub(crate) fn validate(spec: Cursor<'_, PodSpec>, old: &PodSpec, gates: &FeatureGates, findings: &mut Findings) {
-    let may_compare =
-        gates.enabled(Gate::TaintTolerationComparisonOperators) || old.tolerations().iter().any(scheduling::compares);
+pub(crate) fn validate(
+    spec: Cursor<'_, PodSpec>,
+    old: &PodSpec,
+    gates: &FeatureGates,
+    findings: &mut Findings,
+) {
+    let may_compare = gates.enabled(Gate::TaintTolerationComparisonOperators)
+        || old.tolerations().iter().any(scheduling::compares);
     scheduling::comparisons(spec.field(PodSpec::TOLERATIONS), may_compare, findings);
     if !gates.enabled(Gate::RestartAllContainersOnContainerExits) && !restarts_all(old) {
         refuse_restart_of_all(spec, findings);
     }
-    let shares_network = |spec: &PodSpec| spec.host_users() == Some(false) && spec.host_network() == Some(true);
-    if shares_network(&spec) && !shares_network(old) && !gates.enabled(Gate::UserNamespacesHostNetworkSupport) {
+    let shares_network =
+        |spec: &PodSpec| spec.host_users() == Some(false) && spec.host_network() == Some(true);
+    if shares_network(&spec)
+        && !shares_network(old)
+        && !gates.enabled(Gate::UserNamespacesHostNetworkSupport)
+    {
         spec.field(PodSpec::HOST_NETWORK).forbid("when `hostUsers` is false", findings);
     }
 }

@@ -31,18 +31,23 @@ use api_types::core::{Pod, PodCondition, PodPhase, PodSpec, PodStatus};
 use api_types::{AnyCondition, ConditionStatus, View, fill, typed};
 
 pub(crate) use defaults::pod_spec as default_spec;
-pub(crate) use field_formats::{port_number as check_port_number, port_number_or_name as check_port};
+pub(crate) use field_formats::{
+    port_number as check_port_number, port_number_or_name as check_port,
+};
 pub use qos::class as qos_class;
 pub use resources::is_extended as is_extended_resource;
 pub(crate) use resources::{container_resource, may_overcommit};
 pub(crate) use resources::{
-    is_standard as is_standard_resource, quantity as check_quantity, resource_name, validate as check_resources,
+    is_standard as is_standard_resource, quantity as check_quantity, resource_name,
+    validate as check_resources,
 };
 pub(crate) use scheduling::{TAINT_EFFECTS, tolerations as check_tolerations};
 pub(crate) use spec::validate as validate_spec;
 pub(crate) use warnings::template as warn_of_template;
 
-use crate::kind::{Subresource, bump_generation, column, keep_status, set_generation, status, wide};
+use crate::kind::{
+    Subresource, bump_generation, column, keep_status, set_generation, status, wide,
+};
 use crate::validation::findings_at;
 use crate::{Kind, Strategy};
 
@@ -55,7 +60,12 @@ pub static POD: Kind = Kind {
     categories: &["all"],
     schema: "io.k8s.api.core.v1.Pod",
     subresources: &[
-        Subresource { name: "attach", kind: "PodAttachOptions", group_version: None, verbs: &["create", "get"] },
+        Subresource {
+            name: "attach",
+            kind: "PodAttachOptions",
+            group_version: None,
+            verbs: &["create", "get"],
+        },
         Subresource { name: "binding", kind: "Binding", group_version: None, verbs: &["create"] },
         Subresource {
             name: "ephemeralcontainers",
@@ -63,8 +73,18 @@ pub static POD: Kind = Kind {
             group_version: None,
             verbs: &["get", "patch", "update"],
         },
-        Subresource { name: "eviction", kind: "Eviction", group_version: Some(("policy", "v1")), verbs: &["create"] },
-        Subresource { name: "exec", kind: "PodExecOptions", group_version: None, verbs: &["create", "get"] },
+        Subresource {
+            name: "eviction",
+            kind: "Eviction",
+            group_version: Some(("policy", "v1")),
+            verbs: &["create"],
+        },
+        Subresource {
+            name: "exec",
+            kind: "PodExecOptions",
+            group_version: None,
+            verbs: &["create", "get"],
+        },
         Subresource { name: "log", kind: "Pod", group_version: None, verbs: &["get"] },
         Subresource {
             name: "portforward",
@@ -86,13 +106,17 @@ pub static POD: Kind = Kind {
         drop_disabled: gated::drop_from_pod,
         validate_gated: |new, old, gates| {
             let old = old.map_or(Pod::absent(), Pod::of).spec();
-            findings_at(new, Pod::SPEC, |spec, findings| gated::validate(spec, old, gates, findings))
+            findings_at(new, Pod::SPEC, |spec, findings| {
+                gated::validate(spec, old, gates, findings)
+            })
         },
         prepare_create,
         prepare_update: |new, old| {
             keep_status(new, old);
             // An older client drops the resources of the pod as a whole.
-            if let Some(spec) = Pod::of_mut(new).get_mut(Pod::SPEC).filter(|spec| !spec.has(PodSpec::RESOURCES)) {
+            if let Some(spec) =
+                Pod::of_mut(new).get_mut(Pod::SPEC).filter(|spec| !spec.has(PodSpec::RESOURCES))
+            {
                 spec.copy_from(Pod::of(old).spec(), PodSpec::RESOURCES);
             }
             bump_generation(new, old);
@@ -121,11 +145,15 @@ pub static POD: Kind = Kind {
     cells: printing::cells,
     selectable: &[
         ("spec.nodeName", |pod| Pod::of(pod).spec().node_name().to_owned()),
-        ("spec.restartPolicy", |pod| Pod::of(pod).spec().text(PodSpec::RESTART_POLICY).unwrap_or_default().to_owned()),
+        ("spec.restartPolicy", |pod| {
+            Pod::of(pod).spec().text(PodSpec::RESTART_POLICY).unwrap_or_default().to_owned()
+        }),
         ("spec.schedulerName", |pod| Pod::of(pod).spec().scheduler_name().to_owned()),
         ("spec.serviceAccountName", |pod| Pod::of(pod).spec().service_account_name().to_owned()),
         ("spec.hostNetwork", |pod| (Pod::of(pod).spec().host_network() == Some(true)).to_string()),
-        ("status.phase", |pod| Pod::of(pod).status().text(PodStatus::PHASE).unwrap_or_default().to_owned()),
+        ("status.phase", |pod| {
+            Pod::of(pod).status().text(PodStatus::PHASE).unwrap_or_default().to_owned()
+        }),
         ("status.podIP", |pod| Pod::of(pod).status().pod_ip().to_owned()),
         ("status.nominatedNodeName", |pod| Pod::of(pod).status().nominated_node_name().to_owned()),
     ],
@@ -142,10 +170,10 @@ fn prepare_create(pod: &mut Value) {
     if let Some(spec) = pod.get_mut(Pod::SPEC) {
         resources::default_pod(spec);
     }
-    let mut status = typed!(PodStatus { phase: PodPhase::Pending, qos_class: qos::class_of(pod.spec()) });
+    let mut status =
+        typed!(PodStatus { phase: PodPhase::Pending, qos_class: qos::class_of(pod.spec()) });
     if !pod.spec().scheduling_gates().is_empty() {
-        let mut gated =
-            typed!(PodCondition { type: "PodScheduled", status: ConditionStatus::False, last_probe_time: null });
+        let mut gated = typed!(PodCondition { type: "PodScheduled", status: ConditionStatus::False, last_probe_time: null });
         if let Some(created_us) = pod.metadata().creation_timestamp().us() {
             gated.stamp_transition(None, created_us);
         }

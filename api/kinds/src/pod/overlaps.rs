@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use api_types::View;
-use api_types::core::{ClusterTrustBundleProjection, DownwardAPIVolumeFile, KeyToPath, Volume, VolumeProjection};
+use api_types::core::{
+    ClusterTrustBundleProjection, DownwardAPIVolumeFile, KeyToPath, Volume, VolumeProjection,
+};
 
 use crate::findings::quoted;
 use crate::path::shown_key;
@@ -56,16 +58,32 @@ pub(super) fn of_volumes(volumes: &[Volume], warnings: &mut Warnings) {
     for volume in volumes {
         let name = volume.name();
         if let Some(source) = volume.config_map().present() {
-            report(name, Source::Named("ConfigMap", source.name()), keys(source.items(), UNNAMED), warnings);
+            report(
+                name,
+                Source::Named("ConfigMap", source.name()),
+                keys(source.items(), UNNAMED),
+                warnings,
+            );
         }
         if let Some(source) = volume.secret().present() {
-            report(name, Source::Named("Secret", source.secret_name()), keys(source.items(), UNNAMED), warnings);
+            report(
+                name,
+                Source::Named("Secret", source.secret_name()),
+                keys(source.items(), UNNAMED),
+                warnings,
+            );
         }
-        report(name, Source::Plain("DownwardAPI"), downward_files(volume.downward_api().items(), UNNAMED), warnings);
+        report(
+            name,
+            Source::Plain("DownwardAPI"),
+            downward_files(volume.downward_api().items(), UNNAMED),
+            warnings,
+        );
         let mut projected = Vec::new();
         for source in volume.projected().sources() {
             if source.json().as_object().is_none_or(api_json::Map::is_empty) {
-                warnings.say(format!("volume {} (Projected) has no sources provided", quoted(name)));
+                warnings
+                    .say(format!("volume {} (Projected) has no sources provided", quoted(name)));
             }
             projected.extend(projected_files(source));
         }
@@ -75,20 +93,28 @@ pub(super) fn of_volumes(volumes: &[Volume], warnings: &mut Warnings) {
 
 fn report(volume: &str, what: Source<'_>, files: Vec<File<'_>>, warnings: &mut Warnings) {
     // With `/` as the lowest character, a path is followed at once by those that are the same or lie below it.
-    let mut sorted: Vec<usize> = (0..files.len()).filter(|index| !files[*index].path.is_empty()).collect();
+    let mut sorted: Vec<usize> =
+        (0..files.len()).filter(|index| !files[*index].path.is_empty()).collect();
     sorted.sort_by(|a, b| files[*a].path.split('/').cmp(files[*b].path.split('/')));
     let pairs = sorted.iter().enumerate().flat_map(|(place, upper)| {
         let is_below = |lower: &&usize| {
             let rest = files[**lower].path.strip_prefix(files[*upper].path);
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
-        sorted[place + 1..].iter().take_while(is_below).map(move |lower| (*upper.max(lower), *upper.min(lower)))
+        sorted[place + 1..]
+            .iter()
+            .take_while(is_below)
+            .map(move |lower| (*upper.max(lower), *upper.min(lower)))
     });
     for (later, earlier) in pairs.take(PAIRS_MAX).collect::<BTreeSet<_>>() {
         if !warnings.is_full() {
             let (file, earlier) = (&files[later], &files[earlier]);
             let pair = format!("{} with {}", file.shown(), earlier.shown());
-            warnings.say(format!("volume {} ({}): overlapping paths: {pair}", quoted(volume), what.shown()));
+            warnings.say(format!(
+                "volume {} ({}): overlapping paths: {pair}",
+                quoted(volume),
+                what.shown()
+            ));
         }
     }
 }
@@ -143,8 +169,13 @@ mod tests {
             of_volumes(std::slice::from_ref(Volume::of(&volume)), &mut warnings);
             assert_eq!(warnings.done(), expected, "{volume}");
         };
-        let list = |paths: &[&str]| paths.iter().map(|path| json!({"key": "k", "path": path})).collect::<Vec<_>>();
-        check(json!({"name": "v", "configMap": {"name": "m", "items": list(&["a", "ab", "b/c"])}}), &[]);
+        let list = |paths: &[&str]| {
+            paths.iter().map(|path| json!({"key": "k", "path": path})).collect::<Vec<_>>()
+        };
+        check(
+            json!({"name": "v", "configMap": {"name": "m", "items": list(&["a", "ab", "b/c"])}}),
+            &[],
+        );
         check(
             json!({"name": "v", "configMap": {"name": "m", "items": list(&["a", "a/b"])}}),
             &["volume \"v\" (ConfigMap \"m\"): overlapping paths: \"a/b\" with \"a\""],

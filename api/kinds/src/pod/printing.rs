@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use api_json::Value;
-use api_types::core::{Container, ContainerStateTerminated, ContainerStatus, Pod, PodCondition, PodIP, PodStatus};
+use api_types::core::{
+    Container, ContainerStateTerminated, ContainerStatus, Pod, PodCondition, PodIP, PodStatus,
+};
 use api_types::{ConditionStatus, View};
 
 use super::requests::is_sidecar;
@@ -24,7 +26,8 @@ struct Sum {
 impl Sum {
     fn count(&mut self, container: &ContainerStatus) {
         self.restarts += container.restart_count().unwrap_or(0);
-        self.last_restart_us = self.last_restart_us.max(container.last_state().terminated().finished_at().us());
+        self.last_restart_us =
+            self.last_restart_us.max(container.last_state().terminated().finished_at().us());
     }
 }
 
@@ -35,7 +38,11 @@ pub(super) fn cells(pod: &Value, now_us: i64) -> Vec<Cell> {
         "" => status.text(PodStatus::PHASE).unwrap_or_default().to_owned(),
         reason => reason.to_owned(),
     };
-    if status.conditions().iter().any(|c| c.type_() == "PodScheduled" && c.reason() == "SchedulingGated") {
+    if status
+        .conditions()
+        .iter()
+        .any(|c| c.type_() == "PodScheduled" && c.reason() == "SchedulingGated")
+    {
         reason = "SchedulingGated".to_owned();
     }
     let (mut all, mut sidecars) = (Sum::default(), Sum::default());
@@ -53,12 +60,16 @@ pub(super) fn cells(pod: &Value, now_us: i64) -> Vec<Cell> {
             reason = "Terminating".to_owned();
         }
     }
-    let total = spec.containers().len() + spec.init_containers().iter().filter(|c| is_sidecar(c)).count();
+    let total =
+        spec.containers().len() + spec.init_containers().iter().filter(|c| is_sidecar(c)).count();
     let restarts = match all.last_restart_us {
-        Some(at) if all.restarts != 0 => format!("{} ({} ago)", all.restarts, time::human_duration(now_us - at)),
+        Some(at) if all.restarts != 0 => {
+            format!("{} ({} ago)", all.restarts, time::human_duration(now_us - at))
+        }
         _ => all.restarts.to_string(),
     };
-    let or_none = |value: &str| if value.is_empty() { "<none>".to_owned() } else { value.to_owned() };
+    let or_none =
+        |value: &str| if value.is_empty() { "<none>".to_owned() } else { value.to_owned() };
     let ip = status.pod_ips().first().map_or_else(|| status.pod_ip(), PodIP::ip);
     vec![
         format!("{}/{total}", all.ready).into(),
@@ -74,7 +85,11 @@ pub(super) fn cells(pod: &Value, now_us: i64) -> Vec<Cell> {
 
 /// The types of the conditions that are true.
 fn true_conditions(status: &PodStatus) -> impl Iterator<Item = &str> {
-    status.conditions().iter().filter(|c| c.status() == Some(ConditionStatus::True)).map(PodCondition::type_)
+    status
+        .conditions()
+        .iter()
+        .filter(|c| c.status() == Some(ConditionStatus::True))
+        .map(PodCondition::type_)
 }
 
 /// Whether init containers still run, and what the first of them says.
@@ -140,7 +155,11 @@ fn gates(pod: &Pod) -> String {
         return "<none>".to_owned();
     }
     let met: BTreeSet<&str> = true_conditions(pod.status()).collect();
-    format!("{}/{}", gates.iter().filter(|gate| met.contains(gate.condition_type())).count(), gates.len())
+    format!(
+        "{}/{}",
+        gates.iter().filter(|gate| met.contains(gate.condition_type())).count(),
+        gates.len()
+    )
 }
 
 #[cfg(test)]
@@ -153,7 +172,11 @@ mod tests {
     fn a_pods_status_is_the_one_that_people_know() {
         let check = |pod: Value, expected: [&str; 3]| {
             let row = cells(&pod, 600_000_000);
-            assert_eq!([row[0].as_str(), row[1].as_str(), row[2].as_str()], expected.map(Some), "{pod}");
+            assert_eq!(
+                [row[0].as_str(), row[1].as_str(), row[2].as_str()],
+                expected.map(Some),
+                "{pod}"
+            );
         };
         let spec = json!({"containers": [{}, {}], "initContainers": [{"name": "i"}]});
         let running = json!({"ready": true, "state": {"running": {}}});
@@ -202,6 +225,9 @@ mod tests {
             json!({"spec": spec, "status": {"phase": "Pending", "conditions": [{"type": "PodScheduled", "reason": "SchedulingGated"}]}}),
             ["0/2", "SchedulingGated", "0"],
         );
-        check(json!({"spec": spec, "status": {"phase": "Failed", "reason": "Evicted"}}), ["0/2", "Evicted", "0"]);
+        check(
+            json!({"spec": spec, "status": {"phase": "Failed", "reason": "Evicted"}}),
+            ["0/2", "Evicted", "0"],
+        );
     }
 }

@@ -1,8 +1,8 @@
 //! Validation of probes and lifecycle hooks.
 
 use api_types::core::{
-    Container, ExecAction, GRPCAction, HTTPGetAction, HTTPHeader, HTTPProtocol, Lifecycle, LifecycleHandler, PodOS,
-    Probe, SleepAction, TCPSocketAction,
+    Container, ExecAction, GRPCAction, HTTPGetAction, HTTPHeader, HTTPProtocol, Lifecycle,
+    LifecycleHandler, PodOS, Probe, SleepAction, TCPSocketAction,
 };
 use api_types::{Field, View};
 
@@ -54,12 +54,18 @@ fn probe(probe: Cursor<'_, Probe>, is_readiness: bool, findings: &mut Findings) 
 }
 
 /// Findings about a container's hooks.
-pub(super) fn lifecycle(lifecycle: Cursor<'_, Lifecycle>, grace_s: Option<i64>, os: &PodOS, findings: &mut Findings) {
+pub(super) fn lifecycle(
+    lifecycle: Cursor<'_, Lifecycle>,
+    grace_s: Option<i64>,
+    os: &PodOS,
+    findings: &mut Findings,
+) {
     for hook in [Lifecycle::POST_START, Lifecycle::PRE_STOP] {
         let Some(handler) = lifecycle.find(hook) else { continue };
         let mut actions = Actions::common(handler, findings);
-        if let Some(action) =
-            handler.find(LifecycleHandler::SLEEP).filter(|action| actions.is_first(action.at, findings))
+        if let Some(action) = handler
+            .find(LifecycleHandler::SLEEP)
+            .filter(|action| actions.is_first(action.at, findings))
         {
             sleep(action, grace_s, findings);
         }
@@ -83,13 +89,21 @@ impl Actions {
     /// Checks the actions that probes and hooks both have.
     fn common(handler: Cursor<'_, LifecycleHandler>, findings: &mut Findings) -> Self {
         let mut actions = Self { any: false };
-        if let Some(exec) = handler.find(LifecycleHandler::EXEC).filter(|exec| actions.is_first(exec.at, findings)) {
+        if let Some(exec) =
+            handler.find(LifecycleHandler::EXEC).filter(|exec| actions.is_first(exec.at, findings))
+        {
             exec.field(ExecAction::COMMAND).require("", findings);
         }
-        if let Some(get) = handler.find(LifecycleHandler::HTTP_GET).filter(|get| actions.is_first(get.at, findings)) {
+        if let Some(get) = handler
+            .find(LifecycleHandler::HTTP_GET)
+            .filter(|get| actions.is_first(get.at, findings))
+        {
             http_get(get, findings);
         }
-        if let Some(tcp) = handler.find(LifecycleHandler::TCP_SOCKET).filter(|tcp| actions.is_first(tcp.at, findings)) {
+        if let Some(tcp) = handler
+            .find(LifecycleHandler::TCP_SOCKET)
+            .filter(|tcp| actions.is_first(tcp.at, findings))
+        {
             port_number_or_name(tcp.field(TCPSocketAction::PORT), findings);
         }
         actions
@@ -125,7 +139,9 @@ fn http_get(action: Cursor<'_, HTTPGetAction>, findings: &mut Findings) {
         if scheme.text() != "HTTP" {
             protocol.invalid("is only supported with HTTP (H2C)", findings);
         } else if !action.host().is_empty() {
-            action.field(HTTPGetAction::HOST).invalid("must be empty when `protocol` is \"HTTP2\"", findings);
+            action
+                .field(HTTPGetAction::HOST)
+                .invalid("must be empty when `protocol` is \"HTTP2\"", findings);
         }
     }
 }
@@ -133,7 +149,8 @@ fn http_get(action: Cursor<'_, HTTPGetAction>, findings: &mut Findings) {
 fn sleep(action: Cursor<'_, SleepAction>, grace_s: Option<i64>, findings: &mut Findings) {
     let seconds = action.seconds().unwrap_or(0);
     if let Some(grace) = grace_s.filter(|grace| !(0..=*grace).contains(&seconds)) {
-        let message = format!("must be non-negative and less than terminationGracePeriodSeconds ({grace})");
+        let message =
+            format!("must be non-negative and less than terminationGracePeriodSeconds ({grace})");
         findings.invalid(action.at, seconds, &message);
     }
 }

@@ -18,14 +18,22 @@ pub(super) fn class_of(spec: &PodSpec) -> PodQOSClass {
     let mut judge = |resources: &ResourceRequirements| {
         let lists = [resources.requests(), resources.limits()];
         for name in ["cpu", "memory"] {
-            let [request, limit] = lists.map(|list| list.at(name).quantity().filter(|amount| amount.sign().is_gt()));
+            let [request, limit] =
+                lists.map(|list| list.at(name).quantity().filter(|amount| amount.sign().is_gt()));
             any |= request.is_some() || limit.is_some();
             all_equal &= limit.is_some() && request == limit;
         }
     };
-    match Some(spec.resources()).filter(|own| own.requests().keys().chain(own.limits().keys()).any(is_pod_level)) {
+    match Some(spec.resources())
+        .filter(|own| own.requests().keys().chain(own.limits().keys()).any(is_pod_level))
+    {
         Some(resources) => judge(resources),
-        None => spec.containers().iter().chain(spec.init_containers()).map(Container::resources).for_each(judge),
+        None => spec
+            .containers()
+            .iter()
+            .chain(spec.init_containers())
+            .map(Container::resources)
+            .for_each(judge),
     }
     match (any, all_equal) {
         (false, _) => PodQOSClass::BestEffort,
@@ -42,7 +50,9 @@ mod tests {
 
     #[test]
     fn classes_are_those_of_kubernetes() {
-        let check = |containers: Value, expected: &str| assert_eq!(class(&json!({"containers": containers})), expected);
+        let check = |containers: Value, expected: &str| {
+            assert_eq!(class(&json!({"containers": containers})), expected)
+        };
         let full = json!({"limits": {"cpu": "1", "memory": "1Gi"}, "requests": {"cpu": "1000m", "memory": "1024Mi"}});
         check(json!([{}]), "BestEffort");
         check(json!([{"resources": full}]), "Guaranteed");

@@ -46,10 +46,15 @@ fn validate_order(new: &Value, old: &Value) -> Causes {
         for list in CONTAINER_LISTS {
             let (containers, before) = (spec.field(list), Pod::of(old).spec().get(list));
             if containers.len() != before.len() {
-                findings.forbidden(containers.at, &format!("{list} may not be added or removed on resize"));
+                findings.forbidden(
+                    containers.at,
+                    &format!("{list} may not be added or removed on resize"),
+                );
                 continue;
             }
-            for (container, _) in containers.items().zip(before).filter(|(new, old)| new.name() != old.name()) {
+            for (container, _) in
+                containers.items().zip(before).filter(|(new, old)| new.name() != old.name())
+            {
                 let message = format!("{list} may not be renamed or reordered on resize");
                 findings.forbidden(container.at.child(Container::NAME), &message);
             }
@@ -68,23 +73,38 @@ fn validate(new: &Value, old: &Value) -> Causes {
         findings.extend(spec::validate_pod(new));
         let class = Pod::of(old).status().qos_class().unwrap_or_else(|| qos::class_of(before));
         if qos::class_of(&spec) != class {
-            findings.invalid(spec.at, class.as_str(), "Pod QOS Class may not change as a result of resizing");
+            findings.invalid(
+                spec.at,
+                class.as_str(),
+                "Pod QOS Class may not change as a result of resizing",
+            );
         }
-        if changes_others(spec.field(PodSpec::RESOURCES), before.resources(), "pod-level resource", findings) {
+        if changes_others(
+            spec.field(PodSpec::RESOURCES),
+            before.resources(),
+            "pod-level resource",
+            findings,
+        ) {
             findings.forbidden(spec.at, "only cpu and memory resources are mutable at pod-level");
         }
         let reordered = validate_order(new, old);
         if !reordered.is_empty() {
             return findings.extend(reordered);
         }
-        for (container, before) in spec.field(PodSpec::CONTAINERS).items().zip(before.containers()) {
+        for (container, before) in spec.field(PodSpec::CONTAINERS).items().zip(before.containers())
+        {
             if changes_container(container, before, findings) {
                 findings.forbidden(spec.at, "only cpu and memory resources are mutable");
             }
         }
-        for (container, before) in spec.field(PodSpec::INIT_CONTAINERS).items().zip(before.init_containers()) {
+        for (container, before) in
+            spec.field(PodSpec::INIT_CONTAINERS).items().zip(before.init_containers())
+        {
             if changes_container(container, before, findings) {
-                container.forbid("only cpu and memory resources for init or sidecar containers are mutable", findings);
+                container.forbid(
+                    "only cpu and memory resources for init or sidecar containers are mutable",
+                    findings,
+                );
             }
             if would_rerun(&container) && !same(container.value, before.json()) {
                 let message = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
@@ -97,7 +117,10 @@ fn validate(new: &Value, old: &Value) -> Causes {
 /// Whether a resize would restart an init container that is to run once.
 fn would_rerun(container: &Container) -> bool {
     !is_sidecar(container)
-        && container.resize_policy().iter().any(|policy| policy.restart_policy() == "RestartContainer")
+        && container
+            .resize_policy()
+            .iter()
+            .any(|policy| policy.restart_policy() == "RestartContainer")
 }
 
 /// As [`changes_others`], for a container. Its resize policy cannot change either.
@@ -120,8 +143,10 @@ fn changes_others(
             findings.forbidden(amounts.at, &format!("{noun} {list} cannot be removed"));
         }
         let differs = |name: &str| before.at(name).quantity() != amounts.read().at(name).quantity();
-        others_change |=
-            amounts.keys().chain(before.keys()).any(|name| !matches!(name, "cpu" | "memory") && differs(name));
+        others_change |= amounts
+            .keys()
+            .chain(before.keys())
+            .any(|name| !matches!(name, "cpu" | "memory") && differs(name));
     }
     others_change
 }

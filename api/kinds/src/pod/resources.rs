@@ -43,7 +43,9 @@ pub(super) fn default_pod(spec: &mut PodSpec) {
     }
     for (name, sum) in limited.iter().filter(|(name, _)| is_pod_level(name)) {
         let Some(request) = own.requests().at(name).quantity() else { continue };
-        if !own.limits().contains_key(name) && all_containers(spec).all(|c| c.resources().limits().contains_key(name)) {
+        if !own.limits().contains_key(name)
+            && all_containers(spec).all(|c| c.resources().limits().contains_key(name))
+        {
             own.limits_mut().insert(name, if request > sum { request } else { sum });
         }
     }
@@ -101,8 +103,10 @@ fn requirements(
     check_name: fn(&str, Path<'_>, &mut Findings),
     findings: &mut Findings,
 ) {
-    let (limits, requests) =
-        (resources.field(ResourceRequirements::LIMITS), resources.field(ResourceRequirements::REQUESTS));
+    let (limits, requests) = (
+        resources.field(ResourceRequirements::LIMITS),
+        resources.field(ResourceRequirements::REQUESTS),
+    );
     let (mut huge, mut computing) = (false, false);
     let mut check = |name: &str, amount: Cursor<'_, Amount>, findings: &mut Findings| {
         check_name(name, amount.at, findings);
@@ -110,7 +114,8 @@ fn requirements(
         computing |= matches!(name, "cpu" | "memory");
         let value = quantity(name, amount, findings);
         if name.strip_prefix(HUGE_PAGES).is_some_and(|size| !is_multiple(value, size)) {
-            amount.invalid(&format!("{value} is not positive integer multiple of {name}"), findings);
+            amount
+                .invalid(&format!("{value} is not positive integer multiple of {name}"), findings);
         }
         value
     };
@@ -121,7 +126,11 @@ fn requirements(
         let requested = check(name, amount, findings);
         match limits.key(name).quantity() {
             Some(limit) if requested != limit && !may_overcommit(name) => {
-                findings.invalid(requests.at, amount.value, &format!("must be equal to {name} limit of {limit}"));
+                findings.invalid(
+                    requests.at,
+                    amount.value,
+                    &format!("must be equal to {name} limit of {limit}"),
+                );
             }
             Some(limit) if requested > limit => {
                 let message = format!("must be less than or equal to {name} limit of {limit}");
@@ -145,31 +154,50 @@ fn is_multiple(amount: Quantity, page_size: &str) -> bool {
 }
 
 /// Findings about the resources of a pod as a whole (KEP-2837).
-pub(super) fn validate_pod(spec: Cursor<'_, PodSpec>, claims: &BTreeSet<&str>, findings: &mut Findings) {
+pub(super) fn validate_pod(
+    spec: Cursor<'_, PodSpec>,
+    claims: &BTreeSet<&str>,
+    findings: &mut Findings,
+) {
     let Some(resources) = spec.find(PodSpec::RESOURCES) else { return };
     if spec.os().name() == "windows" {
         return resources.forbid("may not be set for a windows pod", findings);
     }
-    resources.field(ResourceRequirements::CLAIMS).forbid("claims may not be set for Resources at pod-level", findings);
+    resources
+        .field(ResourceRequirements::CLAIMS)
+        .forbid("claims may not be set for Resources at pod-level", findings);
     requirements(resources, pod_resource, findings);
     used_claims(resources, claims, findings);
-    let (requests, limits) =
-        (resources.field(ResourceRequirements::REQUESTS), resources.field(ResourceRequirements::LIMITS));
+    let (requests, limits) = (
+        resources.field(ResourceRequirements::REQUESTS),
+        resources.field(ResourceRequirements::LIMITS),
+    );
     let mut covers = |amount: Cursor<'_, Amount>, sum: Quantity, what: &str| {
         if amount.quantity().is_some_and(|own| sum > own) {
-            amount.invalid(&format!("must be greater than or equal to aggregate container {what} of {sum}"), findings);
+            amount.invalid(
+                &format!("must be greater than or equal to aggregate container {what} of {sum}"),
+                findings,
+            );
         }
     };
-    container_requests(&spec).iter().for_each(|(name, sum)| covers(requests.key(name), sum, "requests"));
+    container_requests(&spec)
+        .iter()
+        .for_each(|(name, sum)| covers(requests.key(name), sum, "requests"));
     for (name, sum) in container_limits(&spec).iter().filter(|(name, _)| is_huge_page(name)) {
         covers(limits.key(name), sum, "limits");
     }
     let at = resources.at.child(PodSpec::CONTAINERS);
     for (index, container) in spec.containers().iter().enumerate() {
         for (name, own) in container.resources().limits().iter() {
-            if let Some(most) = limits.read().at(name).quantity().filter(|most| own.quantity() > Some(*most)) {
+            if let Some(most) =
+                limits.read().at(name).quantity().filter(|most| own.quantity() > Some(*most))
+            {
                 let message = format!("must be less than or equal to pod limits of {most}");
-                findings.invalid(at.index(index).key(name).child(ResourceRequirements::LIMITS), own.json(), &message);
+                findings.invalid(
+                    at.index(index).key(name).child(ResourceRequirements::LIMITS),
+                    own.json(),
+                    &message,
+                );
             }
         }
     }
@@ -196,7 +224,9 @@ pub(crate) fn resource_name(name: &str, at: Path<'_>, findings: &mut Findings) {
 
 /// Whether the API knows a resource by this unqualified name.
 pub(crate) fn is_standard(name: &str) -> bool {
-    STANDARD.contains(&name) || name.starts_with("hugepages-") || name.starts_with("requests.hugepages-")
+    STANDARD.contains(&name)
+        || name.starts_with("hugepages-")
+        || name.starts_with("requests.hugepages-")
 }
 
 /// Findings about the name of a resource that a container can ask for.
@@ -212,7 +242,11 @@ pub(crate) fn container_resource(name: &str, at: Path<'_>, findings: &mut Findin
 }
 
 /// Findings about an amount of a resource. Returns the quantity, so that it is parsed once.
-pub(crate) fn quantity(name: &str, amount: Cursor<'_, Amount>, findings: &mut Findings) -> Quantity {
+pub(crate) fn quantity(
+    name: &str,
+    amount: Cursor<'_, Amount>,
+    findings: &mut Findings,
+) -> Quantity {
     let value = amount.quantity().unwrap_or_default();
     if value.sign().is_lt() {
         amount.invalid(NEGATIVE, findings);
@@ -236,7 +270,9 @@ fn is_native(name: &str) -> bool {
 /// Whether a resource is one that nodes advertise beside those of Kubernetes, as `nvidia.com/gpu`.
 pub fn is_extended(name: &str) -> bool {
     // A quota names it with this prefix.
-    !is_native(name) && !name.starts_with("requests.") && names::qualified_name(&format!("requests.{name}")).is_empty()
+    !is_native(name)
+        && !name.starts_with("requests.")
+        && names::qualified_name(&format!("requests.{name}")).is_empty()
 }
 
 fn is_huge_page(name: &str) -> bool {
@@ -244,7 +280,11 @@ fn is_huge_page(name: &str) -> bool {
 }
 
 /// Findings about a pod's claims on devices.
-pub(super) fn claims(claims: Cursor<'_, ListOf<PodResourceClaim>>, is_mirror: bool, findings: &mut Findings) {
+pub(super) fn claims(
+    claims: Cursor<'_, ListOf<PodResourceClaim>>,
+    is_mirror: bool,
+    findings: &mut Findings,
+) {
     if is_mirror && !claims.is_empty() {
         return findings.forbidden(Path::OBJECT, "static pods do not support resource claims");
     }
@@ -256,7 +296,8 @@ pub(super) fn claims(claims: Cursor<'_, ListOf<PodResourceClaim>>, is_mirror: bo
         } else {
             findings.duplicate(name.at, name.text());
         }
-        let sources = [PodResourceClaim::RESOURCE_CLAIM_NAME, PodResourceClaim::RESOURCE_CLAIM_TEMPLATE_NAME];
+        let sources =
+            [PodResourceClaim::RESOURCE_CLAIM_NAME, PodResourceClaim::RESOURCE_CLAIM_TEMPLATE_NAME];
         match sources.map(|source| claim.has(source)) {
             [true, true] => claim.invalid(
                 "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified",
@@ -280,7 +321,8 @@ pub(super) fn used_claims(
     findings: &mut Findings,
 ) {
     let claims = resources.field(ResourceRequirements::CLAIMS);
-    let (mut whole, mut in_part, mut requests) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let (mut whole, mut in_part, mut requests) =
+        (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for claim in claims.items() {
         let (name, request) = (claim.read().name(), claim.read().request());
         if name.is_empty() {
@@ -303,7 +345,11 @@ pub(super) fn used_claims(
         }
         if !known.contains(name) && !findings.is_full() {
             let names: Vec<&str> = known.iter().copied().take(CLAIMS_SHOWN_MAX).collect();
-            let names = if names.is_empty() { " which is empty".to_owned() } else { format!(": {}", names.join(", ")) };
+            let names = if names.is_empty() {
+                " which is empty".to_owned()
+            } else {
+                format!(": {}", names.join(", "))
+            };
             let message = format!("must be one of the names in pod.spec.resourceClaims{names}");
             findings.not_found_because(claim.at, name, &message);
         }
@@ -324,14 +370,21 @@ mod tests {
             let found: Vec<String> = findings.done().iter().map(ToString::to_string).collect();
             assert_eq!(found, expected);
         };
-        check(json!({"limits": {"cpu": "1", "memory": "1Gi"}, "requests": {"cpu": "1", "memory": "64Mi"}}), &[]);
+        check(
+            json!({"limits": {"cpu": "1", "memory": "1Gi"}, "requests": {"cpu": "1", "memory": "64Mi"}}),
+            &[],
+        );
         check(
             json!({"limits": {"cpu": "1"}, "requests": {"cpu": "2"}}),
-            &["resources.requests: Invalid value: \"2\": must be less than or equal to cpu limit of 1"],
+            &[
+                "resources.requests: Invalid value: \"2\": must be less than or equal to cpu limit of 1",
+            ],
         );
         check(
             json!({"requests": {"memory": "-1"}}),
-            &["resources.requests[memory]: Invalid value: \"-1\": must be greater than or equal to 0"],
+            &[
+                "resources.requests[memory]: Invalid value: \"-1\": must be greater than or equal to 0",
+            ],
         );
         check(
             json!({"limits": {"gpu": "1"}}),
@@ -342,7 +395,9 @@ mod tests {
         );
         check(
             json!({"limits": {"pods": "1"}}),
-            &["resources.limits[pods]: Invalid value: \"pods\": must be a standard resource for containers"],
+            &[
+                "resources.limits[pods]: Invalid value: \"pods\": must be a standard resource for containers",
+            ],
         );
         check(
             json!({"limits": {"example.com/gpu": "0.5"}}),
@@ -350,8 +405,13 @@ mod tests {
         );
         check(
             json!({"requests": {"example.com/gpu": "1"}}),
-            &["resources.limits: Required value: Limit must be set for non overcommitable resources"],
+            &[
+                "resources.limits: Required value: Limit must be set for non overcommitable resources",
+            ],
         );
-        check(json!({"limits": {"hugepages-2Mi": "4Mi"}}), &["resources: Forbidden: HugePages require cpu or memory"]);
+        check(
+            json!({"limits": {"hugepages-2Mi": "4Mi"}}),
+            &["resources: Forbidden: HugePages require cpu or memory"],
+        );
     }
 }

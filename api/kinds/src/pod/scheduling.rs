@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::core::{
-    Affinity, NodeAffinity, Pod, PodAffinity, PodAffinityTerm, PodReadinessGate, PodSpec, PreferredSchedulingTerm,
-    TaintEffect, Toleration, TolerationOperator, TopologySpreadConstraint, UnsatisfiableConstraintAction,
-    WeightedPodAffinityTerm,
+    Affinity, NodeAffinity, Pod, PodAffinity, PodAffinityTerm, PodReadinessGate, PodSpec,
+    PreferredSchedulingTerm, TaintEffect, Toleration, TolerationOperator, TopologySpreadConstraint,
+    UnsatisfiableConstraintAction, WeightedPodAffinityTerm,
 };
 use api_types::meta::{LabelSelector, LabelSelectorRequirement};
 use api_types::{Field, ListOf, MapOf, View, typed};
@@ -27,15 +27,24 @@ const PREFERRED: Field<PodAffinity, ListOf<WeightedPodAffinityTerm>> =
 /// Findings about the affinity of a spec.
 pub(super) fn affinity(affinity: Cursor<'_, Affinity>, findings: &mut Findings) {
     let node = affinity.field(Affinity::NODE_AFFINITY);
-    if let Some(required) = node.find(NodeAffinity::REQUIRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION) {
+    if let Some(required) =
+        node.find(NodeAffinity::REQUIRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION)
+    {
         selector::validate_nodes(required, findings);
     }
-    for preferred in node.field(NodeAffinity::PREFERRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION).items() {
+    for preferred in
+        node.field(NodeAffinity::PREFERRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION).items()
+    {
         weight(preferred.field(PreferredSchedulingTerm::WEIGHT), findings);
-        selector::validate_preferred_term(preferred.field(PreferredSchedulingTerm::PREFERENCE), findings);
+        selector::validate_preferred_term(
+            preferred.field(PreferredSchedulingTerm::PREFERENCE),
+            findings,
+        );
     }
     // An anti-affinity has the fields of an affinity.
-    for pod in [affinity.field(Affinity::POD_AFFINITY), affinity.field(Affinity::POD_ANTI_AFFINITY).cast()] {
+    for pod in
+        [affinity.field(Affinity::POD_AFFINITY), affinity.field(Affinity::POD_ANTI_AFFINITY).cast()]
+    {
         for term in pod.field(REQUIRED).items() {
             pod_term(term, findings);
         }
@@ -82,7 +91,12 @@ fn label_keys(keys: Cursor<'_, ListOf<String>>, selector: &LabelSelector, findin
 }
 
 /// A key of `matchLabelKeys` may be in the selector once, for the API merges it in. Findings name the key by its index at `owner`.
-fn selected_twice(keys: &ListOf<String>, selector: &LabelSelector, owner: Path<'_>, findings: &mut Findings) {
+fn selected_twice(
+    keys: &ListOf<String>,
+    selector: &LabelSelector,
+    owner: Path<'_>,
+    findings: &mut Findings,
+) {
     if keys.is_empty() {
         return;
     }
@@ -90,7 +104,11 @@ fn selected_twice(keys: &ListOf<String>, selector: &LabelSelector, owner: Path<'
     let mut selected: BTreeSet<&str> = selector.match_labels().keys().collect();
     for key in selector.match_expressions().iter().map(LabelSelectorRequirement::key) {
         if let (false, Some(index)) = (selected.insert(key), indexes.get(key)) {
-            findings.invalid(owner.index(*index), key, "exists in both matchLabelKeys and labelSelector");
+            findings.invalid(
+                owner.index(*index),
+                key,
+                "exists in both matchLabelKeys and labelSelector",
+            );
         }
     }
 }
@@ -107,7 +125,11 @@ pub(super) fn compares(toleration: &Toleration) -> bool {
 }
 
 /// Findings about the tolerations that compare numbers.
-pub(super) fn comparisons(tolerations: Cursor<'_, ListOf<Toleration>>, are_allowed: bool, findings: &mut Findings) {
+pub(super) fn comparisons(
+    tolerations: Cursor<'_, ListOf<Toleration>>,
+    are_allowed: bool,
+    findings: &mut Findings,
+) {
     for toleration in tolerations.items().filter(|toleration| compares(toleration)) {
         let (operator, value) = (toleration.field(Toleration::OPERATOR), toleration.value());
         if !are_allowed {
@@ -120,9 +142,13 @@ pub(super) fn comparisons(tolerations: Cursor<'_, ListOf<Toleration>>, are_allow
 }
 
 /// Findings about tolerations, except those of [`comparisons`].
-pub(super) fn tolerations_but_comparisons(tolerations: Cursor<'_, ListOf<Toleration>>, findings: &mut Findings) {
+pub(super) fn tolerations_but_comparisons(
+    tolerations: Cursor<'_, ListOf<Toleration>>,
+    findings: &mut Findings,
+) {
     for toleration in tolerations.items() {
-        let (key, operator) = (toleration.field(Toleration::KEY), toleration.field(Toleration::OPERATOR));
+        let (key, operator) =
+            (toleration.field(Toleration::KEY), toleration.field(Toleration::OPERATOR));
         let (value, effect) = (toleration.value(), toleration.field(Toleration::EFFECT));
         if !key.is_blank() {
             key.name(names::qualified_name, findings);
@@ -130,16 +156,28 @@ pub(super) fn tolerations_but_comparisons(tolerations: Cursor<'_, ListOf<Tolerat
             let message = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
             findings.invalid(operator.at, operator.text(), message);
         }
-        if toleration.has(Toleration::TOLERATION_SECONDS) && effect.read() != Some(TaintEffect::NoExecute) {
-            findings.invalid(effect.at, effect.text(), "effect must be 'NoExecute' when `tolerationSeconds` is set");
+        if toleration.has(Toleration::TOLERATION_SECONDS)
+            && effect.read() != Some(TaintEffect::NoExecute)
+        {
+            findings.invalid(
+                effect.at,
+                effect.text(),
+                "effect must be 'NoExecute' when `tolerationSeconds` is set",
+            );
         }
         match operator.read() {
             Some(TolerationOperator::Exists) if value.is_empty() => {}
             Some(TolerationOperator::Exists) => {
-                findings.invalid(operator.at, value, "value must be empty when `operator` is 'Exists'");
+                findings.invalid(
+                    operator.at,
+                    value,
+                    "value must be empty when `operator` is 'Exists'",
+                );
             }
             Some(TolerationOperator::Lt | TolerationOperator::Gt) => {}
-            None if !operator.is_blank() => findings.unsupported(operator.at, operator.text(), &["Equal", "Exists"]),
+            None if !operator.is_blank() => {
+                findings.unsupported(operator.at, operator.text(), &["Equal", "Exists"])
+            }
             Some(TolerationOperator::Equal) | None => {
                 let messages = names::label_value(value);
                 if !messages.is_empty() {
@@ -154,31 +192,39 @@ pub(super) fn tolerations_but_comparisons(tolerations: Cursor<'_, ListOf<Tolerat
 }
 
 /// Findings about the topology spread constraints of a spec.
-pub(super) fn spread(constraints: Cursor<'_, ListOf<TopologySpreadConstraint>>, findings: &mut Findings) {
+pub(super) fn spread(
+    constraints: Cursor<'_, ListOf<TopologySpreadConstraint>>,
+    findings: &mut Findings,
+) {
     type Constraint = TopologySpreadConstraint;
 
-    let keys = constraints
-        .iter()
-        .map(|one| (one.topology_key(), one.text(Constraint::WHEN_UNSATISFIABLE).unwrap_or_default()));
+    let keys = constraints.iter().map(|one| {
+        (one.topology_key(), one.text(Constraint::WHEN_UNSATISFIABLE).unwrap_or_default())
+    });
     let last: BTreeMap<_, usize> = keys.zip(0..).collect();
     for (index, constraint) in constraints.items().enumerate() {
         let skew = constraint.field(Constraint::MAX_SKEW);
         if skew.integer() <= 0 {
             findings.invalid(skew.at, skew.integer(), "must be greater than zero");
         }
-        let (key, action) =
-            (constraint.field(Constraint::TOPOLOGY_KEY), constraint.field(Constraint::WHEN_UNSATISFIABLE));
+        let (key, action) = (
+            constraint.field(Constraint::TOPOLOGY_KEY),
+            constraint.field(Constraint::WHEN_UNSATISFIABLE),
+        );
         key.require("can not be empty", findings);
         findings.one_of(action.at, action.text(), &["DoNotSchedule", "ScheduleAnyway"]);
         if last.get(&(key.text(), action.text())) != Some(&index) {
             let both = format!("{{{}, {}}}", key.text(), action.text());
-            findings.duplicate(constraint.at.field("{topologyKey, whenUnsatisfiable}"), both.as_str());
+            findings
+                .duplicate(constraint.at.field("{topologyKey, whenUnsatisfiable}"), both.as_str());
         }
         if let Some(domains) = constraint.find(Constraint::MIN_DOMAINS) {
             domains.within(1.., "must be greater than zero", findings);
             if action.read() != Some(UnsatisfiableConstraintAction::DoNotSchedule) {
-                let message =
-                    format!("can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {}", action.text());
+                let message = format!(
+                    "can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {}",
+                    action.text()
+                );
                 domains.invalid(&message, findings);
             }
         }
@@ -227,16 +273,19 @@ pub(super) fn merge_label_keys(pod: &mut Pod) {
 
 fn merge_terms(affinity: &mut PodAffinity, merger: &mut Merger<'_>) {
     let mut merge_term = |term: &mut PodAffinityTerm| {
-        for (field, operator) in
-            [(PodAffinityTerm::MATCH_LABEL_KEYS, "In"), (PodAffinityTerm::MISMATCH_LABEL_KEYS, "NotIn")]
-        {
+        for (field, operator) in [
+            (PodAffinityTerm::MATCH_LABEL_KEYS, "In"),
+            (PodAffinityTerm::MISMATCH_LABEL_KEYS, "NotIn"),
+        ] {
             let keys = term.get(field).clone();
             merger.merge(term.get_mut(PodAffinityTerm::LABEL_SELECTOR), &keys, operator);
         }
     };
     affinity.each_mut(REQUIRED).for_each(&mut merge_term);
     let preferred = affinity.each_mut(PREFERRED);
-    preferred.filter_map(|weighted| weighted.get_mut(WeightedPodAffinityTerm::POD_AFFINITY_TERM)).for_each(merge_term);
+    preferred
+        .filter_map(|weighted| weighted.get_mut(WeightedPodAffinityTerm::POD_AFFINITY_TERM))
+        .for_each(merge_term);
 }
 
 const LABEL_BYTES_MAX: usize = 63;
@@ -250,16 +299,25 @@ struct Merger<'a> {
 }
 
 impl Merger<'_> {
-    fn merge(&mut self, selector: Option<&mut LabelSelector>, keys: &ListOf<String>, operator: &str) {
+    fn merge(
+        &mut self,
+        selector: Option<&mut LabelSelector>,
+        keys: &ListOf<String>,
+        operator: &str,
+    ) {
         let Some(selector) = selector else { return };
         let mut seen = BTreeSet::new();
         for key in keys {
             // A longer value is no label's, and the pod is refused for it.
-            let Some(value) = self.labels.get(key).filter(|value| value.len() <= LABEL_BYTES_MAX) else { continue };
+            let Some(value) = self.labels.get(key).filter(|value| value.len() <= LABEL_BYTES_MAX)
+            else {
+                continue;
+            };
             let is_repeated = !seen.insert(key);
             self.repeats += usize::from(is_repeated);
             if !is_repeated || self.repeats <= REPEATS_MAX {
-                let requirement = typed!(LabelSelectorRequirement { key, operator, values: [value] });
+                let requirement =
+                    typed!(LabelSelectorRequirement { key, operator, values: [value] });
                 selector.match_expressions_mut().push(requirement);
             }
         }

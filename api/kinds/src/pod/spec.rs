@@ -2,8 +2,8 @@
 
 use api_json::Value;
 use api_types::core::{
-    Container, ContainerPort, EvictionResponder, Pod, PodResourceClaim, PodSchedulingGroup, PodSpec,
-    ResourceRequirements,
+    Container, ContainerPort, EvictionResponder, Pod, PodResourceClaim, PodSchedulingGroup,
+    PodSpec, ResourceRequirements,
 };
 use api_types::meta::ObjectMeta;
 use api_types::{View, typed};
@@ -29,12 +29,18 @@ const DNS_POLICIES: &[&str] = &["ClusterFirstWithHostNet", "ClusterFirst", "Defa
 pub(super) fn validate_pod(pod: &Value) -> Causes {
     findings_of::<Pod>(pod, |pod, findings| {
         let spec = pod.field(Pod::SPEC);
-        annotations::validate(pod.field(Pod::METADATA).field(ObjectMeta::ANNOTATIONS), &spec, findings);
+        annotations::validate(
+            pod.field(Pod::METADATA).field(ObjectMeta::ANNOTATIONS),
+            &spec,
+            findings,
+        );
         inner(spec, Some(pod.metadata()), findings);
         volumes::tokens_need_account(spec, findings);
         spec.field(PodSpec::TERMINATION_GRACE_PERIOD_SECONDS).non_negative(findings);
         for list in CONTAINER_LISTS {
-            spec.field(list).items().for_each(|container| containers::trimmed_image(container, findings));
+            spec.field(list)
+                .items()
+                .for_each(|container| containers::trimmed_image(container, findings));
         }
     })
 }
@@ -69,7 +75,12 @@ fn inner(spec: Cursor<'_, PodSpec>, pod: Option<&ObjectMeta>, findings: &mut Fin
     let volumes = spec.field(PodSpec::VOLUMES);
     let scope = PodScope {
         volumes: volumes::validate(&volumes, pod.map_or("", ObjectMeta::name), findings),
-        claims: spec.resource_claims().iter().map(PodResourceClaim::name).filter(|name| !name.is_empty()).collect(),
+        claims: spec
+            .resource_claims()
+            .iter()
+            .map(PodResourceClaim::name)
+            .filter(|name| !name.is_empty())
+            .collect(),
         os: spec.os(),
         grace_s: grace.read(),
         host_users: spec.host_users() != Some(false),
@@ -87,7 +98,8 @@ fn inner(spec: Cursor<'_, PodSpec>, pod: Option<&ObjectMeta>, findings: &mut Fin
     security::pod(spec, findings);
     let shares_processes = spec.field(PodSpec::SHARE_PROCESS_NAMESPACE);
     if shares_processes.is_true() && spec.host_pid() == Some(true) {
-        shares_processes.invalid("ShareProcessNamespace and HostPID cannot both be enabled", findings);
+        shares_processes
+            .invalid("ShareProcessNamespace and HostPID cannot both be enabled", findings);
     }
     scheduling::affinity(spec.field(PodSpec::AFFINITY), findings);
     dns::config(spec, findings);
@@ -132,7 +144,10 @@ fn group_and_responders(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
     }
     responders.unique_by(EvictionResponder::NAME, findings);
     responders.each(RESPONDERS_MAX, findings, &|responder, findings| {
-        let (name, priority) = (responder.field(EvictionResponder::NAME), responder.field(EvictionResponder::PRIORITY));
+        let (name, priority) = (
+            responder.field(EvictionResponder::NAME),
+            responder.field(EvictionResponder::PRIORITY),
+        );
         name.required_name(names::qualified_name, findings);
         if !name.is_blank() && !name.text().contains('/') {
             name.invalid("must include a prefix (e.g. 'example.com/key')", findings);
@@ -151,8 +166,14 @@ fn host_network(spec: Cursor<'_, PodSpec>, is_pod: bool, findings: &mut Findings
     for container in spec.field(PodSpec::CONTAINERS).items() {
         for port in container.field(Container::PORTS).items() {
             let host = port.field(ContainerPort::HOST_PORT);
-            if (is_pod || host.integer() != 0) && host.integer() != port.container_port().unwrap_or(0) {
-                findings.invalid(host.at, host.integer(), "must match `containerPort` when `hostNetwork` is true");
+            if (is_pod || host.integer() != 0)
+                && host.integer() != port.container_port().unwrap_or(0)
+            {
+                findings.invalid(
+                    host.at,
+                    host.integer(),
+                    "must match `containerPort` when `hostNetwork` is true",
+                );
             }
         }
     }
@@ -174,7 +195,8 @@ fn user_namespace(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
 /// Names of other objects that a spec refers to.
 fn names_of_others(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
     let account = spec.field(PodSpec::SERVICE_ACCOUNT_NAME);
-    for name in [account, spec.field(PodSpec::NODE_NAME), spec.field(PodSpec::PRIORITY_CLASS_NAME)] {
+    for name in [account, spec.field(PodSpec::NODE_NAME), spec.field(PodSpec::PRIORITY_CLASS_NAME)]
+    {
         name.optional_name(names::dns1123_subdomain, findings);
     }
     let (account, older) = (account.text(), spec.service_account());
@@ -198,7 +220,8 @@ mod tests {
     fn findings(container: Value, spec: Value) -> Vec<String> {
         let mut merged = json!({"name": "c", "image": "i"});
         merged.as_object_mut().unwrap().extend(container.as_object().unwrap().clone());
-        let mut pod = json!({"metadata": {"name": "p", "namespace": "d"}, "spec": {"containers": [merged]}});
+        let mut pod =
+            json!({"metadata": {"name": "p", "namespace": "d"}, "spec": {"containers": [merged]}});
         pod["spec"].as_object_mut().unwrap().extend(spec.as_object().unwrap().clone());
         (POD.strategy.default)(&mut pod);
         (POD.strategy.validate)(&pod).iter().map(ToString::to_string).collect()
@@ -206,12 +229,16 @@ mod tests {
 
     #[test]
     fn containers_are_judged_as_kubernetes_judges_them() {
-        let check = |container: Value, expected: &[&str]| assert_eq!(findings(container, json!({})), expected);
+        let check = |container: Value, expected: &[&str]| {
+            assert_eq!(findings(container, json!({})), expected)
+        };
         check(json!({}), &[]);
         check(json!({"image": ""}), &["spec.containers[0].image: Required value"]);
         check(
             json!({"image": " i"}),
-            &["spec.containers[0].image: Invalid value: \" i\": must not have leading or trailing whitespace"],
+            &[
+                "spec.containers[0].image: Invalid value: \" i\": must not have leading or trailing whitespace",
+            ],
         );
         check(
             json!({"name": "A"}),
@@ -245,7 +272,10 @@ mod tests {
             json!({"volumeMounts": [{"name": "v", "mountPath": "/v"}]}),
             &["spec.containers[0].volumeMounts[0].name: Not found: \"v\""],
         );
-        check(json!({"env": [{"value": "x"}]}), &["spec.containers[0].env[0].name: Required value"]);
+        check(
+            json!({"env": [{"value": "x"}]}),
+            &["spec.containers[0].env[0].name: Required value"],
+        );
         check(
             json!({"env": [{"name": "A", "value": "x", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}]}),
             &[
@@ -258,7 +288,10 @@ mod tests {
                 "spec.containers[0].env[0].valueFrom.fieldRef.fieldPath: Unsupported value: \"status.phase\": supported values: \"metadata.name\", \"metadata.namespace\", \"metadata.uid\", \"spec.nodeName\", \"spec.serviceAccountName\", \"status.hostIP\", \"status.hostIPs\", \"status.podIP\", \"status.podIPs\"",
             ],
         );
-        check(json!({"env": [{"name": "A", "valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['app']"}}}]}), &[]);
+        check(
+            json!({"env": [{"name": "A", "valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['app']"}}}]}),
+            &[],
+        );
         check(
             json!({"env": [{"name": "A", "valueFrom": {"secretKeyRef": {"name": "s"}}}]}),
             &["spec.containers[0].env[0].valueFrom.secretKeyRef.key: Required value"],
@@ -276,7 +309,9 @@ mod tests {
         );
         check(
             json!({"readinessProbe": {"httpGet": {"port": 80}, "tcpSocket": {"port": 80}}}),
-            &["spec.containers[0].readinessProbe.tcpSocket: Forbidden: may not specify more than 1 handler type"],
+            &[
+                "spec.containers[0].readinessProbe.tcpSocket: Forbidden: may not specify more than 1 handler type",
+            ],
         );
         check(
             json!({"resources": {"requests": {"cpu": "2"}, "limits": {"cpu": "1"}}}),
@@ -300,7 +335,8 @@ mod tests {
 
     #[test]
     fn specs_are_judged_as_kubernetes_judges_them() {
-        let check = |spec: Value, expected: &[&str]| assert_eq!(findings(json!({}), spec), expected);
+        let check =
+            |spec: Value, expected: &[&str]| assert_eq!(findings(json!({}), spec), expected);
         check(json!({"containers": []}), &["spec.containers: Required value"]);
         check(
             json!({"containers": [{"name": "c", "image": "i"}, {"name": "c", "image": "i"}]}),
@@ -327,11 +363,15 @@ mod tests {
         );
         check(
             json!({"tolerations": [{"key": "a", "operator": "Exists", "value": "b"}]}),
-            &["spec.tolerations[0].operator: Invalid value: \"b\": value must be empty when `operator` is 'Exists'"],
+            &[
+                "spec.tolerations[0].operator: Invalid value: \"b\": value must be empty when `operator` is 'Exists'",
+            ],
         );
         check(
             json!({"topologySpreadConstraints": [{"maxSkew": 0, "topologyKey": "k", "whenUnsatisfiable": "DoNotSchedule"}]}),
-            &["spec.topologySpreadConstraints[0].maxSkew: Invalid value: 0: must be greater than zero"],
+            &[
+                "spec.topologySpreadConstraints[0].maxSkew: Invalid value: 0: must be greater than zero",
+            ],
         );
         check(
             json!({"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": []}}}}),
@@ -360,11 +400,15 @@ mod tests {
         );
         check(
             json!({"securityContext": {"runAsUser": -1}}),
-            &["spec.securityContext.runAsUser: Invalid value: -1: must be between 0 and 2147483647, inclusive"],
+            &[
+                "spec.securityContext.runAsUser: Invalid value: -1: must be between 0 and 2147483647, inclusive",
+            ],
         );
         check(
             json!({"activeDeadlineSeconds": 0}),
-            &["spec.activeDeadlineSeconds: Invalid value: 0: must be between 1 and 2147483647, inclusive"],
+            &[
+                "spec.activeDeadlineSeconds: Invalid value: 0: must be between 1 and 2147483647, inclusive",
+            ],
         );
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use api_json::Value;
 use api_types::core::{
-    Affinity, Container, NodeAffinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod, PodSchedulingGate,
-    PodSpec, Toleration,
+    Affinity, Container, NodeAffinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm,
+    Pod, PodSchedulingGate, PodSpec, Toleration,
 };
 use api_types::meta::ObjectMeta;
 use api_types::{Field, ListOf, View};
@@ -33,10 +33,17 @@ pub(super) fn validate(new: &Value, old: &Value) -> Causes {
             findings,
         );
         let (new, old) = (pod.field(Pod::SPEC), Pod::of(old).spec());
-        if let Some(list) = CONTAINER_LISTS.into_iter().find(|list| new.get(*list).len() != old.get(*list).len()) {
-            return findings.forbidden(new.at.child(list), "pod updates may not add or remove containers");
+        if let Some(list) =
+            CONTAINER_LISTS.into_iter().find(|list| new.get(*list).len() != old.get(*list).len())
+        {
+            return findings
+                .forbidden(new.at.child(list), "pod updates may not add or remove containers");
         }
-        if !deadline(new.field(PodSpec::ACTIVE_DEADLINE_SECONDS), old.active_deadline_seconds(), findings) {
+        if !deadline(
+            new.field(PodSpec::ACTIVE_DEADLINE_SECONDS),
+            old.active_deadline_seconds(),
+            findings,
+        ) {
             return;
         }
         tolerations(new.field(PodSpec::TOLERATIONS), old.tolerations(), findings);
@@ -46,7 +53,8 @@ pub(super) fn validate(new: &Value, old: &Value) -> Causes {
         }
         let munged = munge(new, old, findings);
         if !same_in(Pod::SPEC.name(), munged.json(), old.json()) {
-            findings.forbidden(new.at, &format!("{FIXED}\n{}", differences(munged.json(), old.json())));
+            findings
+                .forbidden(new.at, &format!("{FIXED}\n{}", differences(munged.json(), old.json())));
         }
     })
 }
@@ -64,7 +72,9 @@ fn deadline(new: Cursor<'_, i64>, before: Option<i64>, findings: &mut Findings) 
                 return false;
             }
         }
-        None if before.is_some() => new.invalid("must not update from a positive integer to nil value", findings),
+        None if before.is_some() => {
+            new.invalid("must not update from a positive integer to nil value", findings)
+        }
         None => {}
     }
     true
@@ -72,19 +82,33 @@ fn deadline(new: Cursor<'_, i64>, before: Option<i64>, findings: &mut Findings) 
 
 fn tolerations(new: Cursor<'_, ListOf<Toleration>>, old: &[Toleration], findings: &mut Findings) {
     fn without_time(toleration: &Toleration) -> [&str; 4] {
-        let (operator, effect) = (toleration.text(Toleration::OPERATOR), toleration.text(Toleration::EFFECT));
-        [toleration.key(), operator.unwrap_or_default(), toleration.value(), effect.unwrap_or_default()]
+        let (operator, effect) =
+            (toleration.text(Toleration::OPERATOR), toleration.text(Toleration::EFFECT));
+        [
+            toleration.key(),
+            operator.unwrap_or_default(),
+            toleration.value(),
+            effect.unwrap_or_default(),
+        ]
     }
     let kept: BTreeSet<_> = new.iter().map(without_time).collect();
     if old.iter().any(|toleration| !kept.contains(&without_time(toleration))) {
-        findings.forbidden(new.at, "existing toleration can not be modified except its tolerationSeconds");
+        findings.forbidden(
+            new.at,
+            "existing toleration can not be modified except its tolerationSeconds",
+        );
     }
 }
 
-fn gates(new: Cursor<'_, ListOf<PodSchedulingGate>>, old: &ListOf<PodSchedulingGate>, findings: &mut Findings) {
+fn gates(
+    new: Cursor<'_, ListOf<PodSchedulingGate>>,
+    old: &ListOf<PodSchedulingGate>,
+    findings: &mut Findings,
+) {
     let before = by_name(old, PodSchedulingGate::NAME);
     for gate in new.items().filter(|gate| !before.contains_key(gate.name())) {
-        let message = format!("only deletion is allowed, but found new scheduling gate '{}'", gate.name());
+        let message =
+            format!("only deletion is allowed, but found new scheduling gate '{}'", gate.name());
         findings.forbidden(gate.at.child(PodSchedulingGate::NAME), &message);
     }
 }
@@ -115,7 +139,10 @@ fn narrow(munged: &mut PodSpec, new: Cursor<'_, PodSpec>, old: &PodSpec, finding
     let selector = new.field(PodSpec::NODE_SELECTOR);
     if !same(selector.value, old.node_selector().json()) {
         if old.node_selector().iter().any(|(key, value)| selector.read().get(key) != Some(value)) {
-            selector.invalid("only additions to spec.nodeSelector are allowed (no mutations or deletions)", findings);
+            selector.invalid(
+                "only additions to spec.nodeSelector are allowed (no mutations or deletions)",
+                findings,
+            );
         }
         munged.copy_from(old, PodSpec::NODE_SELECTOR);
     }
@@ -138,17 +165,27 @@ fn narrow(munged: &mut PodSpec, new: Cursor<'_, PodSpec>, old: &PodSpec, finding
     }
 }
 
-fn narrow_terms(terms: Cursor<'_, ListOf<NodeSelectorTerm>>, old: &[NodeSelectorTerm], findings: &mut Findings) {
+fn narrow_terms(
+    terms: Cursor<'_, ListOf<NodeSelectorTerm>>,
+    old: &[NodeSelectorTerm],
+    findings: &mut Findings,
+) {
     if terms.len() != old.len() && !old.is_empty() {
-        return terms.invalid("no additions/deletions to non-empty NodeSelectorTerms list are allowed", findings);
+        return terms.invalid(
+            "no additions/deletions to non-empty NodeSelectorTerms list are allowed",
+            findings,
+        );
     }
     for (term, before) in terms.items().zip(old) {
         let grows = |field: Field<NodeSelectorTerm, ListOf<NodeSelectorRequirement>>| {
             let (new, old) = (term.get(field), before.get(field));
-            new.len() >= old.len() && old.iter().zip(new).all(|(old, new)| same(old.json(), new.json()))
+            new.len() >= old.len()
+                && old.iter().zip(new).all(|(old, new)| same(old.json(), new.json()))
         };
         // An empty term matches no node, so an addition would widen it.
-        let is_empty = |term: &NodeSelectorTerm| term.match_expressions().is_empty() && term.match_fields().is_empty();
+        let is_empty = |term: &NodeSelectorTerm| {
+            term.match_expressions().is_empty() && term.match_fields().is_empty()
+        };
         if (is_empty(before) && !is_empty(&term))
             || !grows(NodeSelectorTerm::MATCH_EXPRESSIONS)
             || !grows(NodeSelectorTerm::MATCH_FIELDS)
@@ -192,9 +229,11 @@ mod tests {
         let check = |change: fn(&mut Value), expected: &[&str]| {
             let mut new = pod();
             change(&mut new["spec"]);
-            let found: Vec<String> = validate(&new, &pod()).iter().map(ToString::to_string).collect();
+            let found: Vec<String> =
+                validate(&new, &pod()).iter().map(ToString::to_string).collect();
             assert!(
-                found.len() == expected.len() && found.iter().zip(expected).all(|(f, e)| f.starts_with(e)),
+                found.len() == expected.len()
+                    && found.iter().zip(expected).all(|(f, e)| f.starts_with(e)),
                 "{found:?} is not {expected:?}"
             );
         };
@@ -202,7 +241,15 @@ mod tests {
         check(|s| s["containers"][0]["image"] = json!("i:2"), &[]);
         check(|s| drop(remove(s, "hostNetwork")), &[]);
         check(|s| s["tolerations"][0]["tolerationSeconds"] = json!(10), &[]);
-        check(|s| s["tolerations"].as_array_mut().unwrap().push(json!({"key": "b", "operator": "Exists"})), &[]);
+        check(
+            |s| {
+                s["tolerations"]
+                    .as_array_mut()
+                    .unwrap()
+                    .push(json!({"key": "b", "operator": "Exists"}))
+            },
+            &[],
+        );
         check(
             |s| s["tolerations"] = json!([]),
             &["spec.tolerations: Forbidden: existing toleration can not be modified"],
@@ -210,15 +257,21 @@ mod tests {
         check(|s| s["activeDeadlineSeconds"] = json!(50), &[]);
         check(
             |s| s["activeDeadlineSeconds"] = json!(101),
-            &["spec.activeDeadlineSeconds: Invalid value: 101: must be less than or equal to previous value"],
+            &[
+                "spec.activeDeadlineSeconds: Invalid value: 101: must be less than or equal to previous value",
+            ],
         );
         check(
             |s| drop(remove(s, "activeDeadlineSeconds")),
-            &["spec.activeDeadlineSeconds: Invalid value: null: must not update from a positive integer to nil value"],
+            &[
+                "spec.activeDeadlineSeconds: Invalid value: null: must not update from a positive integer to nil value",
+            ],
         );
         check(
             |s| s["nodeName"] = json!("n"),
-            &["spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`"],
+            &[
+                "spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`",
+            ],
         );
         check(
             |s| s["containers"].as_array_mut().unwrap().push(json!({"name": "d", "image": "i"})),
@@ -226,7 +279,9 @@ mod tests {
         );
         check(
             |s| s["schedulingGates"] = json!([{"name": "x"}]),
-            &["spec.schedulingGates[0].name: Forbidden: only deletion is allowed, but found new scheduling gate 'x'"],
+            &[
+                "spec.schedulingGates[0].name: Forbidden: only deletion is allowed, but found new scheduling gate 'x'",
+            ],
         );
     }
 
@@ -235,8 +290,7 @@ mod tests {
         let old = json!({"spec": {"containers": [], "schedulingGates": [{"name": "g"}], "nodeSelector": {"a": "b"}}});
         let mut new = old.clone();
         new["spec"]["nodeSelector"]["c"] = json!("d");
-        new["spec"]["affinity"] =
-            json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [{}]}}});
+        new["spec"]["affinity"] = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [{}]}}});
         assert_eq!(validate(&new, &old), []);
         new["spec"]["nodeSelector"] = json!({"a": "c"});
         assert_eq!(validate(&new, &old).len(), 1);

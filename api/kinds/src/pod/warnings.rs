@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::Value;
 use api_types::core::{
-    Affinity, Container, ContainerPort, EnvVar, EphemeralVolumeSource, HostAlias, LocalObjectReference, NodeAffinity,
-    NodeSelector, PersistentVolumeClaimTemplate, Pod, PodAffinity, PodAffinityTerm, PodDNSConfig, PodIP, PodSpec,
-    PodStatus, PodTemplateSpec, PreferredSchedulingTerm, ResourceRequirements, TopologySpreadConstraint, Volume,
+    Affinity, Container, ContainerPort, EnvVar, EphemeralVolumeSource, HostAlias,
+    LocalObjectReference, NodeAffinity, NodeSelector, PersistentVolumeClaimTemplate, Pod,
+    PodAffinity, PodAffinityTerm, PodDNSConfig, PodIP, PodSpec, PodStatus, PodTemplateSpec,
+    PreferredSchedulingTerm, ResourceRequirements, TopologySpreadConstraint, Volume,
     WeightedPodAffinityTerm,
 };
 use api_types::meta::{LabelSelector, ObjectMeta};
@@ -26,15 +27,30 @@ const DEPRECATED_ANNOTATIONS: &[(&str, &str)] = &[
         "scheduler.alpha.kubernetes.io/critical-pod",
         "non-functional in v1.16+; use the \"priorityClassName\" field instead",
     ),
-    ("security.alpha.kubernetes.io/sysctls", "non-functional in v1.11+; use the \"sysctls\" field instead"),
-    ("security.alpha.kubernetes.io/unsafe-sysctls", "non-functional in v1.11+; use the \"sysctls\" field instead"),
+    (
+        "security.alpha.kubernetes.io/sysctls",
+        "non-functional in v1.11+; use the \"sysctls\" field instead",
+    ),
+    (
+        "security.alpha.kubernetes.io/unsafe-sysctls",
+        "non-functional in v1.11+; use the \"sysctls\" field instead",
+    ),
 ];
-const USE_SECCOMP_FIELD: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
+const USE_SECCOMP_FIELD: &str =
+    "non-functional in v1.27+; use the \"seccompProfile\" field instead";
 
 /// Volume sources whose driver Kubernetes has removed, and what its warnings call them.
 const DEPRECATED_VOLUMES: &[(Field<Volume, Value>, &str, &str)] = &[
-    (Volume::PHOTON_PERSISTENT_DISK.untyped(), "photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
-    (Volume::GIT_REPO.untyped(), "gitRepo", "deprecated in v1.11, and disabled by default in v1.33+"),
+    (
+        Volume::PHOTON_PERSISTENT_DISK.untyped(),
+        "photonPersistentDisk",
+        "deprecated in v1.11, non-functional in v1.16+",
+    ),
+    (
+        Volume::GIT_REPO.untyped(),
+        "gitRepo",
+        "deprecated in v1.11, and disabled by default in v1.33+",
+    ),
     (Volume::SCALE_IO.untyped(), "scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
     (Volume::FLOCKER.untyped(), "flocker", "deprecated in v1.22, non-functional in v1.25+"),
     (Volume::STORAGEOS.untyped(), "storageOS", "deprecated in v1.22, non-functional in v1.25+"),
@@ -75,16 +91,22 @@ pub(super) fn unprepared(pod: &Value) -> Vec<String> {
 pub(crate) fn template(template: Cursor<'_, PodTemplateSpec>, warnings: &mut Warnings) {
     common(template, warnings);
     let metadata = template.field(PodTemplateSpec::METADATA);
-    annotations::warn_of_app_armor(metadata.field(ObjectMeta::ANNOTATIONS), template.spec(), warnings);
+    annotations::warn_of_app_armor(
+        metadata.field(ObjectMeta::ANNOTATIONS),
+        template.spec(),
+        warnings,
+    );
 }
 
 fn common(template: Cursor<'_, PodTemplateSpec>, warnings: &mut Warnings) {
-    let (metadata, spec) = (template.field(PodTemplateSpec::METADATA), template.field(PodTemplateSpec::SPEC));
+    let (metadata, spec) =
+        (template.field(PodTemplateSpec::METADATA), template.field(PodTemplateSpec::SPEC));
     let annotations = metadata.field(ObjectMeta::ANNOTATIONS);
     nodes(spec, warnings);
     warnings.annotations(metadata, DEPRECATED_ANNOTATIONS);
     volumes(spec.field(PodSpec::VOLUMES), warnings);
-    let (aliases, secrets) = (spec.field(PodSpec::HOST_ALIASES), spec.field(PodSpec::IMAGE_PULL_SECRETS));
+    let (aliases, secrets) =
+        (spec.field(PodSpec::HOST_ALIASES), spec.field(PodSpec::IMAGE_PULL_SECRETS));
     repeated(aliases, HostAlias::IP, warnings);
     repeated(secrets, LocalObjectReference::NAME, warnings);
     for secret in secrets.items().filter(|secret| secret.name().is_empty()) {
@@ -133,11 +155,15 @@ fn nodes(spec: Cursor<'_, PodSpec>, warnings: &mut Warnings) {
         }
     }
     if let Some(affinity) = spec.field(PodSpec::AFFINITY).find(Affinity::NODE_AFFINITY) {
-        let required = affinity.field(NodeAffinity::REQUIRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION);
+        let required =
+            affinity.field(NodeAffinity::REQUIRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION);
         for term in required.field(NodeSelector::NODE_SELECTOR_TERMS).items() {
             warnings.node_selector_term(term, false);
         }
-        for term in affinity.field(NodeAffinity::PREFERRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION).items() {
+        for term in affinity
+            .field(NodeAffinity::PREFERRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION)
+            .items()
+        {
             warnings.node_selector_term(term.field(PreferredSchedulingTerm::PREFERENCE), true);
         }
     }
@@ -152,22 +178,36 @@ fn nodes(spec: Cursor<'_, PodSpec>, warnings: &mut Warnings) {
 
 fn volumes(volumes: Cursor<'_, ListOf<Volume>>, warnings: &mut Warnings) {
     for volume in volumes.items() {
-        for (_, name, message) in DEPRECATED_VOLUMES.iter().filter(|(source, ..)| volume.has(*source)) {
+        for (_, name, message) in
+            DEPRECATED_VOLUMES.iter().filter(|(source, ..)| volume.has(*source))
+        {
             warnings.at(volume.at.field(name), message);
         }
-        if let Some(template) = volume.field(Volume::EPHEMERAL).find(EphemeralVolumeSource::VOLUME_CLAIM_TEMPLATE) {
-            claim::warn_of_claim_spec(template.field(PersistentVolumeClaimTemplate::SPEC), warnings);
+        if let Some(template) =
+            volume.field(Volume::EPHEMERAL).find(EphemeralVolumeSource::VOLUME_CLAIM_TEMPLATE)
+        {
+            claim::warn_of_claim_spec(
+                template.field(PersistentVolumeClaimTemplate::SPEC),
+                warnings,
+            );
         }
     }
     overlaps::of_volumes(&volumes, warnings);
 }
 
 /// Items that say the same as an earlier one.
-fn repeated<T: View>(list: Cursor<'_, ListOf<T>>, field: Field<T, String>, warnings: &mut Warnings) {
+fn repeated<T: View>(
+    list: Cursor<'_, ListOf<T>>,
+    field: Field<T, String>,
+    warnings: &mut Warnings,
+) {
     let mut seen = BTreeSet::new();
     for (index, value) in list.iter().map(|item| item.get(field)).enumerate() {
         if !seen.insert(value) {
-            warnings.at(list.at.index(index).child(field), format_args!("duplicate {field} {}", quoted(value)));
+            warnings.at(
+                list.at.index(index).child(field),
+                format_args!("duplicate {field} {}", quoted(value)),
+            );
         }
     }
 }
@@ -194,7 +234,8 @@ fn environment(variables: Cursor<'_, ListOf<EnvVar>>, warnings: &mut Warnings) {
         let (reference, value) = (format!("$({name})"), variable.value());
         if variable.value_from().is_present() || value == reference || !value.contains(&reference) {
             let hidden = format!("hides previous definition of {}", quoted(name));
-            warnings.at(variable.at, format_args!("{hidden}, which may be dropped when using apply"));
+            warnings
+                .at(variable.at, format_args!("{hidden}, which may be dropped when using apply"));
         }
     }
 }
@@ -207,19 +248,26 @@ fn ports(lists: &[Cursor<'_, ListOf<Container>>], warnings: &mut Warnings) {
     let mut all: Vec<(&ContainerPort, String)> = Vec::new();
     for container in lists.iter().flat_map(Cursor::items) {
         let (at, ports) = (container.at.child(Container::PORTS), container.read().ports());
-        all.extend(ports.iter().enumerate().map(|(index, port)| (port, at.index(index).to_string())));
+        all.extend(
+            ports.iter().enumerate().map(|(index, port)| (port, at.index(index).to_string())),
+        );
     }
     for (port, at) in &all {
         let (ip, on_host) = (port.host_ip(), port.host_port().unwrap_or(0));
-        let (number, protocol) =
-            (port.container_port().unwrap_or(0), port.text(ContainerPort::PROTOCOL).unwrap_or_default());
+        let (number, protocol) = (
+            port.container_port().unwrap_or(0),
+            port.text(ContainerPort::PROTOCOL).unwrap_or_default(),
+        );
         if !ip.is_empty() && on_host == 0 {
             let name = port.name();
-            let shown = format!("{{Name:{name} HostPort:0 ContainerPort:{number} Protocol:{protocol} HostIP:{ip}}}");
+            let shown = format!(
+                "{{Name:{name} HostPort:0 ContainerPort:{number} Protocol:{protocol} HostIP:{ip}}}"
+            );
             warnings.say(format!("{at}: hostIP set without hostPort: {shown}"));
         }
         let same = seen.entry((number, protocol)).or_default();
-        for (other, other_at) in same.iter().take(if warnings.is_full() { 0 } else { COMPARED_MAX }) {
+        for (other, other_at) in same.iter().take(if warnings.is_full() { 0 } else { COMPARED_MAX })
+        {
             let (other_ip, other_on_host) = (other.host_ip(), other.host_port().unwrap_or(0));
             let how = if ip == other_ip && on_host == other_on_host {
                 "duplicate"
@@ -248,10 +296,14 @@ fn ports(lists: &[Cursor<'_, ListOf<Container>>], warnings: &mut Warnings) {
 
 /// Terms about other pods that match none. An anti-affinity has the same fields.
 fn pod_affinity(affinity: Cursor<'_, PodAffinity>, warnings: &mut Warnings) {
-    for term in affinity.field(PodAffinity::REQUIRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION).items() {
+    for term in
+        affinity.field(PodAffinity::REQUIRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION).items()
+    {
         null_selector(term.field(PodAffinityTerm::LABEL_SELECTOR), warnings);
     }
-    for weighted in affinity.field(PodAffinity::PREFERRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION).items() {
+    for weighted in
+        affinity.field(PodAffinity::PREFERRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION).items()
+    {
         let term = weighted.field(WeightedPodAffinityTerm::POD_AFFINITY_TERM);
         null_selector(term.field(PodAffinityTerm::LABEL_SELECTOR), warnings);
     }
@@ -298,7 +350,9 @@ mod tests {
     fn nodes_are_chosen_by_current_labels() {
         check(
             json!({"nodeSelector": {"beta.kubernetes.io/os": "linux", "a": "b"}}),
-            &["spec.nodeSelector[beta.kubernetes.io/os]: deprecated since v1.14; use \"kubernetes.io/os\" instead"],
+            &[
+                "spec.nodeSelector[beta.kubernetes.io/os]: deprecated since v1.14; use \"kubernetes.io/os\" instead",
+            ],
         );
         let term = json!({"matchExpressions": [{"key": "node-role.kubernetes.io/master", "operator": "In", "values": ["a b"]}]});
         let affinity = json!({"nodeAffinity": {
@@ -330,7 +384,9 @@ mod tests {
             container(
                 json!({"env": [{"name": "A", "value": "1"}, {"name": "A", "value": "$(A)2"}, {"name": "A", "value": "2"}]}),
             ),
-            &["spec.containers[0].env[2]: hides previous definition of \"A\", which may be dropped when using apply"],
+            &[
+                "spec.containers[0].env[2]: hides previous definition of \"A\", which may be dropped when using apply",
+            ],
         );
         check(
             json!({"hostAliases": [{"ip": "10.0.0.1"}, {"ip": "10.0.0.1"}], "imagePullSecrets": [{"name": "a"}, {"name": "a"}, {}]}),
@@ -392,7 +448,8 @@ mod tests {
             ]
         );
         let profile = json!({"type": "Localhost", "localhostProfile": "x"});
-        object["spec"]["securityContext"] = json!({"seccompProfile": {}, "appArmorProfile": profile});
+        object["spec"]["securityContext"] =
+            json!({"seccompProfile": {}, "appArmorProfile": profile});
         assert_eq!((pod(&object, None).len(), unprepared(&object).len()), (2, 0));
         assert_eq!(pod(&object, Some(&object)), Vec::<String>::new());
     }

@@ -1,6 +1,8 @@
 //! Validation of the request policy of a capacity that several claims share (KEP-5075).
 
-use api_types::resource::{CapacityRequestPolicy as Policy, CapacityRequestPolicyRange as Range, DeviceCapacity};
+use api_types::resource::{
+    CapacityRequestPolicy as Policy, CapacityRequestPolicyRange as Range, DeviceCapacity,
+};
 use api_types::{Amount, ListOf, View};
 
 use crate::findings::{Findings, NEGATIVE};
@@ -14,16 +16,26 @@ fn amount(field: Cursor<'_, Amount>) -> Quantity {
 }
 
 /// Without `allows_fractions`, the steps of a range are counted in whole numbers, rounded up.
-pub(super) fn validate_policy(capacity: Cursor<'_, DeviceCapacity>, allows_fractions: bool, findings: &mut Findings) {
-    let (policy, total) =
-        (capacity.field(DeviceCapacity::REQUEST_POLICY), amount(capacity.field(DeviceCapacity::VALUE)));
-    let (values, range, default) =
-        (policy.field(Policy::VALID_VALUES), policy.field(Policy::VALID_RANGE), policy.field(Policy::DEFAULT));
+pub(super) fn validate_policy(
+    capacity: Cursor<'_, DeviceCapacity>,
+    allows_fractions: bool,
+    findings: &mut Findings,
+) {
+    let (policy, total) = (
+        capacity.field(DeviceCapacity::REQUEST_POLICY),
+        amount(capacity.field(DeviceCapacity::VALUE)),
+    );
+    let (values, range, default) = (
+        policy.field(Policy::VALID_VALUES),
+        policy.field(Policy::VALID_RANGE),
+        policy.field(Policy::DEFAULT),
+    );
     if !values.is_empty() && range.is_set() {
-        let message =
-            r#"exactly one policy can be specified, cannot specify "validValues" and "validRange" at the same time"#;
+        let message = r#"exactly one policy can be specified, cannot specify "validValues" and "validRange" at the same time"#;
         policy.forbid(message, findings);
-    } else if !values.is_empty() && default.require("required when validValues is defined", findings) {
+    } else if !values.is_empty()
+        && default.require("required when validValues is defined", findings)
+    {
         validate_values(values, default, total, findings);
     } else if range.is_set()
         && [default, range.field(Range::MIN)]
@@ -53,7 +65,11 @@ fn validate_values(
         }
     });
     if !values.items().any(|value| amount(value) == amount(default)) {
-        findings.invalid(values.at, default.value, "default value is not valid according to the requestPolicy");
+        findings.invalid(
+            values.at,
+            default.value,
+            "default value is not valid according to the requestPolicy",
+        );
     }
 }
 
@@ -64,8 +80,12 @@ fn validate_range(
     allows_fractions: bool,
     findings: &mut Findings,
 ) {
-    for name in [Range::MIN, Range::MAX].into_iter().filter(|name| amount(range.field(*name)) > total) {
-        range.field(name).invalid(&format!("{name} is larger than capacity value: {total}"), findings);
+    for name in
+        [Range::MIN, Range::MAX].into_iter().filter(|name| amount(range.field(*name)) > total)
+    {
+        range
+            .field(name)
+            .invalid(&format!("{name} is larger than capacity value: {total}"), findings);
     }
     let (min, max) = (amount(range.field(Range::MIN)), range.find(Range::MAX));
     // Kubernetes names the default as if it were a field of the range.
@@ -76,7 +96,11 @@ fn validate_range(
     if let Some(bound) = max {
         let max = amount(bound);
         if min > max {
-            findings.invalid(bound.at, range.json_at(Range::MIN), &format!("min is larger than max: {max}"));
+            findings.invalid(
+                bound.at,
+                range.json_at(Range::MIN),
+                &format!("min is larger than max: {max}"),
+            );
         }
         if amount(default) > max {
             default.invalid(&format!("default is more than max: {max}"), findings);
@@ -85,7 +109,12 @@ fn validate_range(
     let all = [default, range.field(Range::MIN), range.field(Range::MAX), range.field(Range::STEP)];
     let in_thousandths = allows_fractions && all.iter().any(|field| !amount(*field).is_whole());
     if in_thousandths
-        && refuse(&all, |amount| !amount.is_whole_milli(), "value cannot be represented as a milli value", findings)
+        && refuse(
+            &all,
+            |amount| !amount.is_whole_milli(),
+            "value cannot be represented as a milli value",
+            findings,
+        )
     {
         return;
     }
@@ -95,13 +124,18 @@ fn validate_range(
         return step.invalid("must be greater than zero", findings);
     }
     if min.plus(size) > total {
-        step.invalid(&format!("one step {} is larger than capacity value: {total}", min.plus(size)), findings);
+        step.invalid(
+            &format!("one step {} is larger than capacity value: {total}", min.plus(size)),
+            findings,
+        );
     }
     if !in_thousandths && refuse(&all, |amount| amount.sign().is_lt(), NEGATIVE, findings) {
         return;
     }
-    let count = |amount: Quantity| i128::from(if in_thousandths { amount.milli() } else { amount.value() });
-    let is_off_step = |bound: &Cursor<'_, Amount>| (count(amount(*bound)) - count(min)) % count(size).max(1) != 0;
+    let count =
+        |amount: Quantity| i128::from(if in_thousandths { amount.milli() } else { amount.value() });
+    let is_off_step =
+        |bound: &Cursor<'_, Amount>| (count(amount(*bound)) - count(min)) % count(size).max(1) != 0;
     for bound in [default].into_iter().chain(max).filter(is_off_step) {
         findings.invalid(
             step.at,
@@ -112,7 +146,12 @@ fn validate_range(
 }
 
 /// Refuses the faulty ones among some amounts. Returns whether there are any.
-fn refuse(all: &[Cursor<'_, Amount>], is_faulty: fn(Quantity) -> bool, why: &str, findings: &mut Findings) -> bool {
+fn refuse(
+    all: &[Cursor<'_, Amount>],
+    is_faulty: fn(Quantity) -> bool,
+    why: &str,
+    findings: &mut Findings,
+) -> bool {
     let mut faulty = all.iter().filter(|field| is_faulty(amount(**field))).peekable();
     let has_any = faulty.peek().is_some();
     faulty.for_each(|field| field.invalid(why, findings));

@@ -3,11 +3,11 @@
 use api_json::Value;
 use api_types::meta::ObjectMeta;
 use api_types::resource::{
-    AllocatedDeviceStatus, AllocationResult, CapacityRequirements, DeviceAllocationMode, DeviceAllocationResult,
-    DeviceClaim, DeviceClaimConfiguration as Configuration, DeviceConstraint, DeviceRequest,
-    DeviceRequestAllocationResult as Allocated, DeviceSubRequest, ExactDeviceRequest as Exact, ResourceClaim,
-    ResourceClaimSpec, ResourceClaimStatus as Status, ResourceClaimTemplate as Template,
-    ResourceClaimTemplateSpec as TemplateSpec,
+    AllocatedDeviceStatus, AllocationResult, CapacityRequirements, DeviceAllocationMode,
+    DeviceAllocationResult, DeviceClaim, DeviceClaimConfiguration as Configuration,
+    DeviceConstraint, DeviceRequest, DeviceRequestAllocationResult as Allocated, DeviceSubRequest,
+    ExactDeviceRequest as Exact, ResourceClaim, ResourceClaimSpec, ResourceClaimStatus as Status,
+    ResourceClaimTemplate as Template, ResourceClaimTemplateSpec as TemplateSpec,
 };
 use api_types::{MapOf, View};
 
@@ -131,7 +131,8 @@ fn default_exact_request(request: &mut Exact) {
         request.default_number(Exact::COUNT, 1);
     }
     request.each_mut(Exact::TOLERATIONS).for_each(fields::default_toleration);
-    if let Some(amounts) = request.get_mut(Exact::CAPACITY).and_then(|all| all.get_mut(CapacityRequirements::REQUESTS))
+    if let Some(amounts) =
+        request.get_mut(Exact::CAPACITY).and_then(|all| all.get_mut(CapacityRequirements::REQUESTS))
     {
         amounts.values_mut().map(Some).for_each(canonicalize);
     }
@@ -142,7 +143,9 @@ fn validate_template(template: Cursor<'_, TemplateSpec>, findings: &mut Findings
     meta::validate_annotations(metadata.field(ObjectMeta::ANNOTATIONS), findings);
     meta::validate_labels(metadata.field(ObjectMeta::LABELS), findings);
     for (name, field) in metadata.cast::<MapOf<Value>>().entries() {
-        if ![ObjectMeta::ANNOTATIONS.name(), ObjectMeta::LABELS.name()].contains(&name) && !field.is_blank() {
+        if ![ObjectMeta::ANNOTATIONS.name(), ObjectMeta::LABELS.name()].contains(&name)
+            && !field.is_blank()
+        {
             // Kubernetes makes the name from that of the Go field.
             findings.forbidden(
                 metadata.at.field(if name == ObjectMeta::UID.name() { "uID" } else { name }),
@@ -186,13 +189,22 @@ fn validate_request(request: Cursor<'_, DeviceRequest>, findings: &mut Findings)
     let message = "exactly one of `exactly` or `firstAvailable` is required";
     match (exactly.is_set(), !alternatives.is_empty()) {
         (false, false) => findings.required(request.at, message),
-        (true, true) => findings.invalid(request.at, &Value::Null, &format!("{message}, but multiple fields are set")),
+        (true, true) => findings.invalid(
+            request.at,
+            &Value::Null,
+            &format!("{message}, but multiple fields are set"),
+        ),
         (true, false) => validate_exact_request(exactly, findings),
         (false, true) => {
-            alternatives.each_distinct(ALTERNATIVES_MAX, DeviceSubRequest::NAME, findings, &|alternative, findings| {
-                alternative.field(DeviceSubRequest::NAME).name(names::dns1123_label, findings);
-                validate_exact_request(alternative.cast(), findings);
-            });
+            alternatives.each_distinct(
+                ALTERNATIVES_MAX,
+                DeviceSubRequest::NAME,
+                findings,
+                &|alternative, findings| {
+                    alternative.field(DeviceSubRequest::NAME).name(names::dns1123_label, findings);
+                    validate_exact_request(alternative.cast(), findings);
+                },
+            );
         }
     }
 }
@@ -205,7 +217,9 @@ fn validate_exact_request(request: Cursor<'_, Exact>, findings: &mut Findings) {
         Some(DeviceAllocationMode::All) => {
             count.within(0..=0, "must not be specified when allocationMode is 'All'", findings)
         }
-        Some(DeviceAllocationMode::ExactCount) => count.within(1.., "must be greater than zero", findings),
+        Some(DeviceAllocationMode::ExactCount) => {
+            count.within(1.., "must be greater than zero", findings)
+        }
         None => mode.known(findings),
     }
     fields::tolerations(request.field(Exact::TOLERATIONS), findings);
@@ -214,9 +228,15 @@ fn validate_exact_request(request: Cursor<'_, Exact>, findings: &mut Findings) {
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let claim = ResourceClaim::of(object);
     let deleted = claim.metadata().deletion_timestamp().is_present();
-    let (allocated, reserved) = (claim.status().allocation().is_present(), !claim.status().reserved_for().is_empty());
-    let states =
-        [("deleted", deleted), ("pending", !deleted && !allocated), ("allocated", allocated), ("reserved", reserved)];
-    let states: Vec<&str> = states.into_iter().filter_map(|(state, holds)| holds.then_some(state)).collect();
+    let (allocated, reserved) =
+        (claim.status().allocation().is_present(), !claim.status().reserved_for().is_empty());
+    let states = [
+        ("deleted", deleted),
+        ("pending", !deleted && !allocated),
+        ("allocated", allocated),
+        ("reserved", reserved),
+    ];
+    let states: Vec<&str> =
+        states.into_iter().filter_map(|(state, holds)| holds.then_some(state)).collect();
     vec![states.join(",").into(), age(object, now_us)]
 }

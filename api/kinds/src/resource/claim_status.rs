@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use api_json::Value;
 use api_types::resource::{
-    AllocatedDeviceStatus as Report, AllocationResult, DeviceAllocationConfiguration as Configuration,
-    DeviceAllocationResult, DeviceClaim, DeviceRequestAllocationResult as Allocated, NetworkDeviceData, ResourceClaim,
+    AllocatedDeviceStatus as Report, AllocationResult,
+    DeviceAllocationConfiguration as Configuration, DeviceAllocationResult, DeviceClaim,
+    DeviceRequestAllocationResult as Allocated, NetworkDeviceData, ResourceClaim,
     ResourceClaimConsumerReference as Consumer, ResourceClaimStatus as Status,
 };
 use api_types::{ListOf, View};
@@ -25,8 +26,13 @@ const INTERFACE_NAME_BYTES_MAX: usize = 256;
 const HARDWARE_ADDRESS_BYTES_MAX: usize = 128;
 
 pub(super) fn set_defaults(claim: &mut ResourceClaim) {
-    let allocation = claim.get_mut(ResourceClaim::STATUS).and_then(|status| status.get_mut(Status::ALLOCATION));
-    let Some(devices) = allocation.and_then(|allocation| allocation.get_mut(AllocationResult::DEVICES)) else { return };
+    let allocation =
+        claim.get_mut(ResourceClaim::STATUS).and_then(|status| status.get_mut(Status::ALLOCATION));
+    let Some(devices) =
+        allocation.and_then(|allocation| allocation.get_mut(AllocationResult::DEVICES))
+    else {
+        return;
+    };
     for result in devices.each_mut(DeviceAllocationResult::RESULTS) {
         result.each_mut(Allocated::TOLERATIONS).for_each(fields::default_toleration);
     }
@@ -36,10 +42,14 @@ pub(super) fn set_defaults(claim: &mut ResourceClaim) {
 pub(super) fn prepare(new: &mut Value, old: &Value) {
     take_status_alone(new, old);
     let Some(status) = ResourceClaim::of_mut(new).get_mut(ResourceClaim::STATUS) else { return };
-    let (before, after) =
-        (allocated_ids(ResourceClaim::of(old).status().allocation()), allocated_ids(status.allocation()));
+    let (before, after) = (
+        allocated_ids(ResourceClaim::of(old).status().allocation()),
+        allocated_ids(status.allocation()),
+    );
     if let Some(reports) = status.get_mut(Status::DEVICES) {
-        reports.retain(|report| !before.contains(&report_id(report)) || after.contains(&report_id(report)));
+        reports.retain(|report| {
+            !before.contains(&report_id(report)) || after.contains(&report_id(report))
+        });
     }
     if status.devices().is_empty() {
         status.remove(Status::DEVICES);
@@ -54,8 +64,15 @@ pub(super) fn validate(new: &Value, old: &Value) -> Causes {
         let Some(allocation) = status.find(Status::ALLOCATION) else { return };
         if !old.has(Status::ALLOCATION) {
             validate_allocation(allocation, claim.spec().devices(), findings);
-        } else if !crate::equality::same(status.json_at(Status::ALLOCATION), old.json_at(Status::ALLOCATION)) {
-            findings.invalid(status.at.child(Status::ALLOCATION), &Value::Null, "field cannot be modified once set");
+        } else if !crate::equality::same(
+            status.json_at(Status::ALLOCATION),
+            old.json_at(Status::ALLOCATION),
+        ) {
+            findings.invalid(
+                status.at.child(Status::ALLOCATION),
+                &Value::Null,
+                "field cannot be modified once set",
+            );
         }
     })
 }
@@ -80,30 +97,42 @@ fn validate_consumers(
     }
 }
 
-fn validate_allocation(allocation: Cursor<'_, AllocationResult>, requested: &DeviceClaim, findings: &mut Findings) {
+fn validate_allocation(
+    allocation: Cursor<'_, AllocationResult>,
+    requested: &DeviceClaim,
+    findings: &mut Findings,
+) {
     let devices = allocation.field(AllocationResult::DEVICES);
-    devices.field(DeviceAllocationResult::RESULTS).each(ITEMS_MAX, findings, &|result, findings| {
-        fields::request_reference(result.field(Allocated::REQUEST), requested, findings);
-        driver_name(result.field(Allocated::DRIVER), findings);
-        fields::pool_name(result.field(Allocated::POOL), findings);
-        result.field(Allocated::DEVICE).name(names::dns1123_label, findings);
-        fields::binding_conditions(
-            result,
-            Allocated::BINDING_CONDITIONS,
-            Allocated::BINDING_FAILURE_CONDITIONS,
-            findings,
-        );
-        fields::tolerations(result.field(Allocated::TOLERATIONS), findings);
-        if let Some(share) = result.find(Allocated::SHARE_ID) {
-            share.name(uuid, findings);
-        }
-    });
+    devices.field(DeviceAllocationResult::RESULTS).each(
+        ITEMS_MAX,
+        findings,
+        &|result, findings| {
+            fields::request_reference(result.field(Allocated::REQUEST), requested, findings);
+            driver_name(result.field(Allocated::DRIVER), findings);
+            fields::pool_name(result.field(Allocated::POOL), findings);
+            result.field(Allocated::DEVICE).name(names::dns1123_label, findings);
+            fields::binding_conditions(
+                result,
+                Allocated::BINDING_CONDITIONS,
+                Allocated::BINDING_FAILURE_CONDITIONS,
+                findings,
+            );
+            fields::tolerations(result.field(Allocated::TOLERATIONS), findings);
+            if let Some(share) = result.find(Allocated::SHARE_ID) {
+                share.name(uuid, findings);
+            }
+        },
+    );
     // Those of the class, and those of the claim.
-    devices.field(DeviceAllocationResult::CONFIG).each(2 * ITEMS_MAX, findings, &|config, findings| {
-        config.field(Configuration::SOURCE).required_known(findings);
-        fields::request_references(config.field(Configuration::REQUESTS), requested, findings);
-        fields::configuration(config.field(Configuration::OPAQUE), findings);
-    });
+    devices.field(DeviceAllocationResult::CONFIG).each(
+        2 * ITEMS_MAX,
+        findings,
+        &|config, findings| {
+            config.field(Configuration::SOURCE).required_known(findings);
+            fields::request_references(config.field(Configuration::REQUESTS), requested, findings);
+            fields::configuration(config.field(Configuration::OPAQUE), findings);
+        },
+    );
     if let Some(nodes) = allocation.find(AllocationResult::NODE_SELECTOR) {
         selector::validate_nodes(nodes, findings);
     }
@@ -115,7 +144,9 @@ fn device_id(parts: [&str; 4]) -> String {
 }
 
 fn allocated_ids(allocation: &AllocationResult) -> BTreeSet<String> {
-    let id = |result: &Allocated| device_id([result.driver(), result.pool(), result.device(), result.share_id()]);
+    let id = |result: &Allocated| {
+        device_id([result.driver(), result.pool(), result.device(), result.share_id()])
+    };
     allocation.devices().results().iter().map(id).collect()
 }
 
@@ -123,7 +154,11 @@ fn report_id(report: &Report) -> String {
     device_id([report.driver(), report.pool(), report.device(), report.share_id()])
 }
 
-fn validate_reports(reports: Cursor<'_, ListOf<Report>>, allocation: &AllocationResult, findings: &mut Findings) {
+fn validate_reports(
+    reports: Cursor<'_, ListOf<Report>>,
+    allocation: &AllocationResult,
+    findings: &mut Findings,
+) {
     let allocated = allocated_ids(allocation);
     let mut seen = BTreeSet::new();
     for report in reports.items() {
@@ -144,10 +179,16 @@ fn validate_reports(reports: Cursor<'_, ListOf<Report>>, allocation: &Allocation
         conditions::validate(report.field(Report::CONDITIONS), findings);
         fields::driver_data(report.field(Report::DATA), findings);
         let network = report.field(Report::NETWORK_DATA);
-        network.field(NetworkDeviceData::INTERFACE_NAME).max_bytes(INTERFACE_NAME_BYTES_MAX, findings);
-        network.field(NetworkDeviceData::HARDWARE_ADDRESS).max_bytes(HARDWARE_ADDRESS_BYTES_MAX, findings);
+        network
+            .field(NetworkDeviceData::INTERFACE_NAME)
+            .max_bytes(INTERFACE_NAME_BYTES_MAX, findings);
+        network
+            .field(NetworkDeviceData::HARDWARE_ADDRESS)
+            .max_bytes(HARDWARE_ADDRESS_BYTES_MAX, findings);
         let addresses = network.field(NetworkDeviceData::IPS);
-        addresses.each(ADDRESSES_MAX, findings, &|address, findings| address.name(interface_address, findings));
+        addresses.each(ADDRESSES_MAX, findings, &|address, findings| {
+            address.name(interface_address, findings)
+        });
         if addresses.len() <= ADDRESSES_MAX {
             addresses.unique(findings);
         }
@@ -165,6 +206,8 @@ fn interface_address(text: &str) -> Vec<String> {
     match text.parse::<IpNet>().map(|address| address.to_string()) {
         Ok(canonical) if canonical == text => Vec::new(),
         Ok(canonical) => vec![format!("must be in canonical form ({canonical:?})")],
-        _ => vec!["must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)".to_owned()],
+        _ => vec![
+            "must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)".to_owned(),
+        ],
     }
 }

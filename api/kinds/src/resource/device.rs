@@ -2,7 +2,9 @@
 
 use api_json::Value;
 use api_types::core::NodeSelector;
-use api_types::resource::{Counter, Device, DeviceAttribute, DeviceCounterConsumption as Consumption};
+use api_types::resource::{
+    Counter, Device, DeviceAttribute, DeviceCounterConsumption as Consumption,
+};
 use api_types::{Field, MapOf, View};
 
 use super::fields::{self, ITEMS_MAX};
@@ -36,26 +38,46 @@ pub(super) fn validate(device: Cursor<'_, Device>, selects_nodes: bool, findings
     validate_properties(device, findings);
     device.field(Device::TAINTS).each(TAINTS_MAX, findings, &fields::taint);
     let consumptions = device.field(Device::CONSUMES_COUNTERS);
-    consumptions.each_distinct(CONSUMPTIONS_MAX, Consumption::COUNTER_SET, findings, &|consumption, findings| {
-        consumption.field(Consumption::COUNTER_SET).required_name(names::dns1123_label, findings);
-        validate_counters(consumption.field(Consumption::COUNTERS), findings);
-    });
+    consumptions.each_distinct(
+        CONSUMPTIONS_MAX,
+        Consumption::COUNTER_SET,
+        findings,
+        &|consumption, findings| {
+            consumption
+                .field(Consumption::COUNTER_SET)
+                .required_name(names::dns1123_label, findings);
+            validate_counters(consumption.field(Consumption::COUNTERS), findings);
+        },
+    );
     if selects_nodes {
         validate_nodes(device, &NODE_FIELDS, findings);
     } else if NODE_FIELDS.iter().any(|name| device.has(*name)) {
         let message = "`nodeName`, `nodeSelector` and `allNodes` can only be set if `perDeviceNodeSelection` is set to true in the ResourceSlice spec";
         findings.invalid(device.at, &Value::Null, message);
     }
-    fields::binding_conditions(device, Device::BINDING_CONDITIONS, Device::BINDING_FAILURE_CONDITIONS, findings);
+    fields::binding_conditions(
+        device,
+        Device::BINDING_CONDITIONS,
+        Device::BINDING_FAILURE_CONDITIONS,
+        findings,
+    );
 }
 
 /// A slice or a device names its nodes in exactly one of these fields. A slice has one more, and its selector only one term.
-pub(super) fn validate_nodes<T>(owner: Cursor<'_, T>, choices: &[Field<T, Value>], findings: &mut Findings) {
+pub(super) fn validate_nodes<T>(
+    owner: Cursor<'_, T>,
+    choices: &[Field<T, Value>],
+    findings: &mut Findings,
+) {
     let (common, is_slice) = (owner.cast::<Device>(), choices.len() > NODE_FIELDS.len());
     if let Some(name) = common.find(Device::NODE_NAME) {
         if name.is_blank() {
             name.invalid(
-                if is_slice { "must be either unset or set to a non-empty string" } else { "must not be empty" },
+                if is_slice {
+                    "must be either unset or set to a non-empty string"
+                } else {
+                    "must not be empty"
+                },
                 findings,
             );
         }
@@ -71,7 +93,9 @@ pub(super) fn validate_nodes<T>(owner: Cursor<'_, T>, choices: &[Field<T, Value>
     let mut given = Vec::new();
     for name in choices {
         match owner.find(*name) {
-            Some(field) if *field.value == false => field.invalid("must be either unset or set to true", findings),
+            Some(field) if *field.value == false => {
+                field.invalid("must be either unset or set to true", findings)
+            }
             Some(field) if field.is_blank() => {}
             Some(_) => given.push(name.name()),
             None => {}
@@ -95,17 +119,21 @@ pub(super) fn validate_nodes<T>(owner: Cursor<'_, T>, choices: &[Field<T, Value>
 pub(super) fn validate_counters(counters: Cursor<'_, MapOf<Counter>>, findings: &mut Findings) {
     match counters.len() {
         0 => findings.required(counters.at, ""),
-        1..=ITEMS_MAX => counters.keys().for_each(|name| findings.names(counters.at, name, names::dns1123_label(name))),
+        1..=ITEMS_MAX => counters
+            .keys()
+            .for_each(|name| findings.names(counters.at, name, names::dns1123_label(name))),
         count => findings.too_many(counters.at, count, ITEMS_MAX),
     }
 }
 
 /// Attributes and capacities.
 fn validate_properties(device: Cursor<'_, Device>, findings: &mut Findings) {
-    let (attributes, capacities) = (device.field(Device::ATTRIBUTES), device.field(Device::CAPACITY));
+    let (attributes, capacities) =
+        (device.field(Device::ATTRIBUTES), device.field(Device::CAPACITY));
     let total = attributes.len() + capacities.len();
     if total > ITEMS_MAX {
-        let message = format!("the total number of attributes and capacities must not exceed {ITEMS_MAX}");
+        let message =
+            format!("the total number of attributes and capacities must not exceed {ITEMS_MAX}");
         return findings.invalid(device.at, total as i64, &message);
     }
     let values: usize = attributes.iter().map(|(_, attribute)| list_len(attribute).max(1)).sum();
@@ -116,11 +144,13 @@ fn validate_properties(device: Cursor<'_, Device>, findings: &mut Findings) {
     for (name, attribute) in attributes.entries() {
         fields::attribute_name(name, attributes.at, findings);
         attribute.union_of_set(&VALUE_FIELDS, findings);
-        let (texts, versions) = (attribute.field(DeviceAttribute::STRINGS), attribute.field(DeviceAttribute::VERSIONS));
+        let (texts, versions) =
+            (attribute.field(DeviceAttribute::STRINGS), attribute.field(DeviceAttribute::VERSIONS));
         for text in attribute.find(DeviceAttribute::STRING).into_iter().chain(texts.items()) {
             text.max_bytes(VALUE_BYTES_MAX, findings);
         }
-        for version in attribute.find(DeviceAttribute::VERSION).into_iter().chain(versions.items()) {
+        for version in attribute.find(DeviceAttribute::VERSION).into_iter().chain(versions.items())
+        {
             version.max_bytes(VALUE_BYTES_MAX, findings);
             if !is_semantic_version(version.text()) {
                 version.invalid("must be a string compatible with semver.org spec 2.0.0", findings);
@@ -132,17 +162,25 @@ fn validate_properties(device: Cursor<'_, Device>, findings: &mut Findings) {
 
 /// The number of values in the lists of an attribute.
 pub(super) fn list_len(attribute: &DeviceAttribute) -> usize {
-    attribute.bools().len() + attribute.ints().len() + attribute.strings().len() + attribute.versions().len()
+    attribute.bools().len()
+        + attribute.ints().len()
+        + attribute.strings().len()
+        + attribute.versions().len()
 }
 
 fn is_semantic_version(text: &str) -> bool {
-    let is_word = |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+    let is_word = |part: &str| {
+        !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+    };
     let is_digits = |part: &str| part.chars().all(|c| c.is_ascii_digit());
-    let is_number = |part: &str| is_word(part) && is_digits(part) && (part == "0" || !part.starts_with('0'));
+    let is_number =
+        |part: &str| is_word(part) && is_digits(part) && (part == "0" || !part.starts_with('0'));
     let (rest, build) = text.split_once('+').unwrap_or((text, "0"));
     let (core, pre_release) = rest.split_once('-').unwrap_or((rest, "0"));
     core.split('.').map(is_number).eq([true; 3])
-        && pre_release.split('.').all(|part| if is_digits(part) { is_number(part) } else { is_word(part) })
+        && pre_release
+            .split('.')
+            .all(|part| if is_digits(part) { is_number(part) } else { is_word(part) })
         && build.split('.').all(is_word)
 }
 

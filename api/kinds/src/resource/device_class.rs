@@ -15,7 +15,10 @@ pub static DEVICE_CLASS: Kind = Kind {
     singular: "deviceclass",
     scope: Scope::Cluster,
     schema: "io.k8s.api.resource.v1.DeviceClass",
-    strategy: Strategy { validate: |class| findings_at(class, DeviceClass::SPEC, validate), ..strategy::SPEC_ONLY },
+    strategy: Strategy {
+        validate: |class| findings_at(class, DeviceClass::SPEC, validate),
+        ..strategy::SPEC_ONLY
+    },
     ..BASE
 };
 
@@ -31,11 +34,17 @@ fn validate(spec: Cursor<'_, DeviceClassSpec>, findings: &mut Findings) {
 
 fn extended_resource(name: &str) -> Vec<String> {
     let faults = [
-        (!name.contains('/'), "a name must be a domain-prefixed path, such as 'example.com/my-prop'"),
+        (
+            !name.contains('/'),
+            "a name must be a domain-prefixed path, such as 'example.com/my-prop'",
+        ),
         (name.contains("kubernetes.io/"), "must not have \"kubernetes.io/\" domain"),
         (name.starts_with("requests."), "must not have \"requests.\" prefix"),
     ];
-    let messages = faults.into_iter().filter(|(is_faulty, _)| *is_faulty).map(|(_, message)| message.to_owned());
+    let messages = faults
+        .into_iter()
+        .filter(|(is_faulty, _)| *is_faulty)
+        .map(|(_, message)| message.to_owned());
     // A quota names it with this prefix.
     messages.chain(names::qualified_name(&format!("requests.{name}"))).collect()
 }

@@ -2,7 +2,8 @@
 
 use api_json::Value;
 use api_types::resource::{
-    DeviceTaint, DeviceTaintRule, DeviceTaintRuleSpec as Spec, DeviceTaintRuleStatus, DeviceTaintSelector,
+    DeviceTaint, DeviceTaintRule, DeviceTaintRuleSpec as Spec, DeviceTaintRuleStatus,
+    DeviceTaintSelector,
 };
 use api_types::{Time, View};
 
@@ -35,7 +36,13 @@ pub static DEVICE_TAINT_RULE: Kind = Kind {
         unconditional_update: false,
         ..Strategy::SPEC_AND_STATUS
     },
-    columns: &[column("Key"), column("Value"), column("Effect"), column("TimeAdded"), column("Age")],
+    columns: &[
+        column("Key"),
+        column("Value"),
+        column("Effect"),
+        column("TimeAdded"),
+        column("Age"),
+    ],
     cells,
     ..BASE
 };
@@ -45,9 +52,12 @@ pub fn set_time_added(rule: &mut Value, old: Option<&Value>, now_us: i64) {
     let spec = DeviceTaintRule::of_mut(rule).get_mut(DeviceTaintRule::SPEC);
     let Some(taint) = spec.and_then(|spec| spec.get_mut(Spec::TAINT)) else { return };
     let is_outdated = |before: &DeviceTaint| {
-        before.text(DeviceTaint::EFFECT) != taint.text(DeviceTaint::EFFECT) && before.time_added() == taint.time_added()
+        before.text(DeviceTaint::EFFECT) != taint.text(DeviceTaint::EFFECT)
+            && before.time_added() == taint.time_added()
     };
-    if !taint.time_added().is_present() || old.is_some_and(|old| is_outdated(DeviceTaintRule::of(old).spec().taint())) {
+    if !taint.time_added().is_present()
+        || old.is_some_and(|old| is_outdated(DeviceTaintRule::of(old).spec().taint()))
+    {
         taint.set_time_added(Time::at(now_us));
     }
 }

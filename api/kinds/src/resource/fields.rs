@@ -2,8 +2,8 @@
 
 use api_json::Value;
 use api_types::resource::{
-    CELDeviceSelector, DeviceClaim, DeviceRequest, DeviceSelector, DeviceSubRequest, DeviceTaint, DeviceToleration,
-    DeviceTolerationOperator, OpaqueDeviceConfiguration as Opaque,
+    CELDeviceSelector, DeviceClaim, DeviceRequest, DeviceSelector, DeviceSubRequest, DeviceTaint,
+    DeviceToleration, DeviceTolerationOperator, OpaqueDeviceConfiguration as Opaque,
 };
 use api_types::{Field, ListOf, View};
 
@@ -82,26 +82,45 @@ pub(super) fn driver_data(data: Cursor<'_, Value>, findings: &mut Findings) {
 }
 
 /// A name of one of the requests in `devices`, the spec of a claim.
-pub(super) fn request_reference(name: Cursor<'_, String>, devices: &DeviceClaim, findings: &mut Findings) {
-    let (parent, child) =
-        name.text().split_once('/').map_or((name.text(), None), |(parent, child)| (parent, Some(child)));
-    for part in [parent].into_iter().chain(child).filter(|_| !child.is_some_and(|child| child.contains('/'))) {
+pub(super) fn request_reference(
+    name: Cursor<'_, String>,
+    devices: &DeviceClaim,
+    findings: &mut Findings,
+) {
+    let (parent, child) = name
+        .text()
+        .split_once('/')
+        .map_or((name.text(), None), |(parent, child)| (parent, Some(child)));
+    for part in [parent]
+        .into_iter()
+        .chain(child)
+        .filter(|_| !child.is_some_and(|child| child.contains('/')))
+    {
         findings.names(name.at, part, names::dns1123_label(part));
     }
     let has_child = |request: &DeviceRequest| {
         child.is_none_or(|child| {
-            request.first_available().iter().any(|sub| sub.text(DeviceSubRequest::NAME) == Some(child))
+            request
+                .first_available()
+                .iter()
+                .any(|sub| sub.text(DeviceSubRequest::NAME) == Some(child))
         })
     };
-    if !devices.requests().iter().any(|request| request.text(DeviceRequest::NAME) == Some(parent) && has_child(request))
+    if !devices
+        .requests()
+        .iter()
+        .any(|request| request.text(DeviceRequest::NAME) == Some(parent) && has_child(request))
     {
-        let message =
-            "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'";
+        let message = "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'";
         name.invalid(message, findings);
     }
 }
 
-pub(super) fn request_references(list: Cursor<'_, ListOf<String>>, devices: &DeviceClaim, findings: &mut Findings) {
+pub(super) fn request_references(
+    list: Cursor<'_, ListOf<String>>,
+    devices: &DeviceClaim,
+    findings: &mut Findings,
+) {
     list.each(ITEMS_MAX, findings, &|name, findings| request_reference(name, devices, findings));
     if list.len() <= ITEMS_MAX {
         list.unique(findings);

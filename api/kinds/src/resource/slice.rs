@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use api_json::Value;
 use api_types::resource::{
-    CapacityRequestPolicy as Policy, CapacityRequestPolicyRange as Range, Counter, CounterSet, Device, DeviceAttribute,
-    DeviceCapacity, DeviceCounterConsumption as Consumption, ResourcePool, ResourceSlice, ResourceSliceSpec as Spec,
+    CapacityRequestPolicy as Policy, CapacityRequestPolicyRange as Range, Counter, CounterSet,
+    Device, DeviceAttribute, DeviceCapacity, DeviceCounterConsumption as Consumption, ResourcePool,
+    ResourceSlice, ResourceSliceSpec as Spec,
 };
 use api_types::{MapOf, Time, View};
 
@@ -41,16 +42,24 @@ const GATED: GatedFields = &[
     ),
     (
         Gate::DRADeviceBindingConditions,
-        &[of_devices![Device::BINDING_CONDITIONS | Device::BINDING_FAILURE_CONDITIONS | Device::BINDS_TO_NODE]],
+        &[of_devices![
+            Device::BINDING_CONDITIONS | Device::BINDING_FAILURE_CONDITIONS | Device::BINDS_TO_NODE
+        ]],
     ),
-    (Gate::DRADeviceCompatibilityGroups, &[of_devices![Device::CONSUMES_COUNTERS, Consumption::COMPATIBILITY_GROUPS]]),
+    (
+        Gate::DRADeviceCompatibilityGroups,
+        &[of_devices![Device::CONSUMES_COUNTERS, Consumption::COMPATIBILITY_GROUPS]],
+    ),
     (Gate::DRADeviceTaints, &[of_devices![Device::TAINTS]]),
     (
         Gate::DRAListTypeAttributes,
         &[of_devices![
             Device::ATTRIBUTES,
             AnyKey,
-            DeviceAttribute::BOOLS | DeviceAttribute::INTS | DeviceAttribute::STRINGS | DeviceAttribute::VERSIONS
+            DeviceAttribute::BOOLS
+                | DeviceAttribute::INTS
+                | DeviceAttribute::STRINGS
+                | DeviceAttribute::VERSIONS
         ]],
     ),
     (Gate::DRANodeAllocatableResources, &[of_devices![Device::NODE_ALLOCATABLE_RESOURCES]]),
@@ -59,10 +68,18 @@ const GATED: GatedFields = &[
         Gate::DRAPartitionableDevices,
         &[
             fields![ResourceSlice::SPEC, Spec::SHARED_COUNTERS | Spec::PER_DEVICE_NODE_SELECTION],
-            of_devices![Device::CONSUMES_COUNTERS | Device::NODE_NAME | Device::NODE_SELECTOR | Device::ALL_NODES],
+            of_devices![
+                Device::CONSUMES_COUNTERS
+                    | Device::NODE_NAME
+                    | Device::NODE_SELECTOR
+                    | Device::ALL_NODES
+            ],
         ],
     ),
-    (Gate::DRAPartitionableDevicesType, &[fields![ResourceSlice::SPEC, Spec::PARTITION_TYPE_ATTRIBUTE]]),
+    (
+        Gate::DRAPartitionableDevicesType,
+        &[fields![ResourceSlice::SPEC, Spec::PARTITION_TYPE_ATTRIBUTE]],
+    ),
 ];
 
 /// ResourceSlice.
@@ -83,8 +100,11 @@ pub static RESOURCE_SLICE: Kind = Kind {
         validate_gated: validate_capacities,
         warnings: |slice, _| {
             let driver = ResourceSlice::of(slice).spec().driver();
-            let message =
-                || format!("spec.driver: driver names should be lowercase; {driver:?} contains uppercase characters");
+            let message = || {
+                format!(
+                    "spec.driver: driver names should be lowercase; {driver:?} contains uppercase characters"
+                )
+            };
             driver.contains(char::is_uppercase).then(message).into_iter().collect()
         },
         validate: |slice| findings_at(slice, ResourceSlice::SPEC, validate),
@@ -101,7 +121,12 @@ pub static RESOURCE_SLICE: Kind = Kind {
     columns: &[column("Node"), column("Driver"), column("Pool"), column("Age")],
     cells: |slice, now_us| {
         let spec = ResourceSlice::of(slice).spec();
-        vec![spec.node_name().into(), spec.driver().into(), spec.pool().name().into(), age(slice, now_us)]
+        vec![
+            spec.node_name().into(),
+            spec.driver().into(),
+            spec.pool().name().into(),
+            age(slice, now_us),
+        ]
     },
     selectable: &[
         ("spec.nodeName", |slice| ResourceSlice::of(slice).spec().node_name().to_owned()),
@@ -119,9 +144,12 @@ fn set_defaults(spec: &mut Spec) {
             canonicalize(counter.get_mut(Counter::VALUE));
         });
     };
-    spec.each_mut(Spec::SHARED_COUNTERS).for_each(|set| counters(set.get_mut(CounterSet::COUNTERS)));
+    spec.each_mut(Spec::SHARED_COUNTERS)
+        .for_each(|set| counters(set.get_mut(CounterSet::COUNTERS)));
     for device in spec.each_mut(Spec::DEVICES) {
-        device.each_mut(Device::CONSUMES_COUNTERS).for_each(|used| counters(used.get_mut(Consumption::COUNTERS)));
+        device
+            .each_mut(Device::CONSUMES_COUNTERS)
+            .for_each(|used| counters(used.get_mut(Consumption::COUNTERS)));
         for capacity in device.get_mut(Device::CAPACITY).into_iter().flat_map(MapOf::values_mut) {
             capacity.set_default(DeviceCapacity::VALUE, Quantity::default());
             canonicalize(capacity.get_mut(DeviceCapacity::VALUE));
@@ -129,7 +157,9 @@ fn set_defaults(spec: &mut Spec) {
             canonicalize(policy.get_mut(Policy::DEFAULT));
             policy.each_mut(Policy::VALID_VALUES).map(Some).for_each(canonicalize);
             if let Some(range) = policy.get_mut(Policy::VALID_RANGE) {
-                [Range::MIN, Range::MAX, Range::STEP].into_iter().for_each(|name| canonicalize(range.get_mut(name)));
+                [Range::MIN, Range::MAX, Range::STEP]
+                    .into_iter()
+                    .for_each(|name| canonicalize(range.get_mut(name)));
             }
         }
     }
@@ -147,16 +177,24 @@ pub fn set_time_added(slice: &mut Value, now_us: i64) {
 /// Findings about the request policies of the devices whose capacities are new or changed.
 fn validate_capacities(new: &Value, old: Option<&Value>, gates: &FeatureGates) -> Causes {
     let stored = old.map_or(ResourceSlice::absent(), ResourceSlice::of).spec().devices();
-    let stored: BTreeMap<_, _> = stored.iter().map(|device| (device.name(), device.capacity().json())).collect();
+    let stored: BTreeMap<_, _> =
+        stored.iter().map(|device| (device.name(), device.capacity().json())).collect();
     findings_at(new, ResourceSlice::SPEC, |spec, findings| {
         for device in spec.field(Spec::DEVICES).items().take(DEVICES_MAX) {
             let all = device.field(Device::CAPACITY);
-            if stored.get(device.name()).is_some_and(|old| same_in(Device::CAPACITY.name(), all.value, old)) {
+            if stored
+                .get(device.name())
+                .is_some_and(|old| same_in(Device::CAPACITY.name(), all.value, old))
+            {
                 continue;
             }
             for (_, amount) in all.entries() {
                 if device.allow_multiple_allocations() == Some(true) {
-                    capacity::validate_policy(amount, gates.enabled(Gate::DRAFractionalCapacityRange), findings);
+                    capacity::validate_policy(
+                        amount,
+                        gates.enabled(Gate::DRAFractionalCapacityRange),
+                        findings,
+                    );
                 } else {
                     amount
                         .field(DeviceCapacity::REQUEST_POLICY)
@@ -175,7 +213,11 @@ fn validate(spec: Cursor<'_, Spec>, findings: &mut Findings) {
     if slices.integer() <= 0 {
         findings.invalid(slices.at, slices.integer(), "must be greater than zero");
     }
-    pool.field(ResourcePool::GENERATION).within(0.., "must be greater than or equal to zero", findings);
+    pool.field(ResourcePool::GENERATION).within(
+        0..,
+        "must be greater than or equal to zero",
+        findings,
+    );
     let choices = [
         Spec::NODE_NAME.untyped(),
         Spec::NODE_SELECTOR.untyped(),
@@ -194,8 +236,9 @@ fn validate(spec: Cursor<'_, Spec>, findings: &mut Findings) {
     };
     let max = if devices.iter().any(is_large) { LARGE_DEVICES_MAX } else { DEVICES_MAX };
     let selects_nodes = spec.per_device_node_selection() == Some(true);
-    devices
-        .each_distinct(max, Device::NAME, findings, &|item, findings| device::validate(item, selects_nodes, findings));
+    devices.each_distinct(max, Device::NAME, findings, &|item, findings| {
+        device::validate(item, selects_nodes, findings)
+    });
     counter_sets.each_distinct(COUNTER_SETS_MAX, CounterSet::NAME, findings, &|set, findings| {
         set.field(CounterSet::NAME).required_name(names::dns1123_label, findings);
         device::validate_counters(set.field(CounterSet::COUNTERS), findings);

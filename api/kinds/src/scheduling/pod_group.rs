@@ -3,8 +3,9 @@
 use api_json::Value;
 use api_types::scheduling::{
     DisruptionMode, GangSchedulingPolicy, PodGroup, PodGroupResourceClaim as Claim,
-    PodGroupResourceClaimStatus as ClaimStatus, PodGroupSchedulingConstraints, PodGroupSchedulingPolicy as Policy,
-    PodGroupSpec as Spec, PodGroupStatus, TopologyConstraint, WorkloadReference,
+    PodGroupResourceClaimStatus as ClaimStatus, PodGroupSchedulingConstraints,
+    PodGroupSchedulingPolicy as Policy, PodGroupSpec as Spec, PodGroupStatus, TopologyConstraint,
+    WorkloadReference,
 };
 use api_types::{ConditionStatus, Field, View, typed};
 
@@ -34,7 +35,9 @@ pub static POD_GROUP: Kind = Kind {
         },
         validate: |group| findings_at(group, PodGroup::SPEC, validate_spec),
         validate_update: |new, old| {
-            findings_at(new, PodGroup::SPEC, |spec, findings| validate_change(spec, PodGroup::of(old).spec(), findings))
+            findings_at(new, PodGroup::SPEC, |spec, findings| {
+                validate_change(spec, PodGroup::of(old).spec(), findings)
+            })
         },
         validate_status,
         unconditional_update: false,
@@ -47,10 +50,15 @@ pub static POD_GROUP: Kind = Kind {
 
 /// Findings about the spec of a group, or about its template in a Workload.
 pub(crate) fn validate_spec(spec: Cursor<'_, Spec>, findings: &mut Findings) {
-    spec.field(Spec::PARENT_COMPOSITE_POD_GROUP_NAME).forbid("composite pod groups are not served", findings);
+    spec.field(Spec::PARENT_COMPOSITE_POD_GROUP_NAME)
+        .forbid("composite pod groups are not served", findings);
     if let Some(workload) = spec.find(Spec::WORKLOAD_REF) {
-        workload.field(WorkloadReference::WORKLOAD_NAME).required_name(names::dns1123_subdomain, findings);
-        workload.field(WorkloadReference::TEMPLATE_NAME).required_name(names::dns1123_label, findings);
+        workload
+            .field(WorkloadReference::WORKLOAD_NAME)
+            .required_name(names::dns1123_subdomain, findings);
+        workload
+            .field(WorkloadReference::TEMPLATE_NAME)
+            .required_name(names::dns1123_label, findings);
     }
     let policy = spec.field(Spec::SCHEDULING_POLICY);
     policy.union(&[Policy::BASIC.untyped(), Policy::GANG.untyped()], findings);
@@ -60,15 +68,21 @@ pub(crate) fn validate_spec(spec: Cursor<'_, Spec>, findings: &mut Findings) {
         count.within(1.., "must be greater than or equal to 1", findings);
     }
     let constraints = spec.field(Spec::SCHEDULING_CONSTRAINTS);
-    constraints.field(PodGroupSchedulingConstraints::TOPOLOGY).each(1, findings, &|topology, findings| {
-        topology.field(TopologyConstraint::KEY).required_name(names::qualified_name, findings);
-    });
+    constraints.field(PodGroupSchedulingConstraints::TOPOLOGY).each(
+        1,
+        findings,
+        &|topology, findings| {
+            topology.field(TopologyConstraint::KEY).required_name(names::qualified_name, findings);
+        },
+    );
     let claims = spec.field(Spec::RESOURCE_CLAIMS);
     claims.each_distinct(CLAIMS_MAX, Claim::NAME, findings, &|claim, findings| {
         let sources = [Claim::RESOURCE_CLAIM_NAME, Claim::RESOURCE_CLAIM_TEMPLATE_NAME];
         claim.field(Claim::NAME).required_name(names::dns1123_label, findings);
         claim.union(&sources.map(Field::untyped), findings);
-        sources.iter().for_each(|source| claim.field(*source).optional_name(names::dns1123_subdomain, findings));
+        sources.iter().for_each(|source| {
+            claim.field(*source).optional_name(names::dns1123_subdomain, findings)
+        });
     });
     if let Some(mode) = spec.find(Spec::DISRUPTION_MODE) {
         mode.union(&[DisruptionMode::SINGLE.untyped(), DisruptionMode::ALL.untyped()], findings);
@@ -83,7 +97,11 @@ pub(crate) fn validate_spec(spec: Cursor<'_, Spec>, findings: &mut Findings) {
 pub(super) fn validate_change(spec: Cursor<'_, Spec>, old: &Spec, findings: &mut Findings) {
     spec.immutable_unshown(Spec::PARENT_COMPOSITE_POD_GROUP_NAME, old, findings);
     spec.immutable_unshown(Spec::WORKLOAD_REF, old, findings);
-    spec.field(Spec::SCHEDULING_POLICY).immutable_unshown(Policy::BASIC, old.scheduling_policy(), findings);
+    spec.field(Spec::SCHEDULING_POLICY).immutable_unshown(
+        Policy::BASIC,
+        old.scheduling_policy(),
+        findings,
+    );
     spec.immutable_unshown(Spec::SCHEDULING_CONSTRAINTS, old, findings);
     spec.immutable_unshown(Spec::RESOURCE_CLAIMS, old, findings);
     spec.immutable_unshown(Spec::DISRUPTION_MODE, old, findings);
@@ -96,20 +114,31 @@ fn validate_status(new: &Value, _: &Value) -> Causes {
     findings_at(new, PodGroup::STATUS, |status, findings| {
         conditions::validate(status.field(PodGroupStatus::CONDITIONS), findings);
         let claims = PodGroup::of(new).spec().resource_claims();
-        status.field(PodGroupStatus::RESOURCE_CLAIM_STATUSES).each(CLAIMS_MAX, findings, &|claim, findings| {
-            let name = claim.field(ClaimStatus::NAME);
-            if !claims.iter().any(|known| known.json_at(Claim::NAME) == name.value) {
-                name.invalid("must match the name of an entry in `spec.resourceClaims`", findings);
-            }
-            claim.field(ClaimStatus::RESOURCE_CLAIM_NAME).optional_name(names::dns1123_subdomain, findings);
-        });
+        status.field(PodGroupStatus::RESOURCE_CLAIM_STATUSES).each(
+            CLAIMS_MAX,
+            findings,
+            &|claim, findings| {
+                let name = claim.field(ClaimStatus::NAME);
+                if !claims.iter().any(|known| known.json_at(Claim::NAME) == name.value) {
+                    name.invalid(
+                        "must match the name of an entry in `spec.resourceClaims`",
+                        findings,
+                    );
+                }
+                claim
+                    .field(ClaimStatus::RESOURCE_CLAIM_NAME)
+                    .optional_name(names::dns1123_subdomain, findings);
+            },
+        );
     })
 }
 
 fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let group = PodGroup::of(object);
     let (spec, conditions) = (group.spec(), group.status().conditions());
-    let state = match ["DisruptionTarget", "PodGroupInitiallyScheduled"].map(|kind| conditions.condition(kind)) {
+    let state = match ["DisruptionTarget", "PodGroupInitiallyScheduled"]
+        .map(|kind| conditions.condition(kind))
+    {
         [Some(disruption), _] => disruption.reason(),
         [None, Some(scheduled)] if scheduled.status() == Some(ConditionStatus::True) => "Scheduled",
         [None, Some(_)] => "Unschedulable",

@@ -40,7 +40,10 @@ pub static PRIORITY_CLASS: Kind = Kind {
     strategy: Strategy {
         default: |object| {
             let class = PriorityClass::of_mut(object);
-            class.set_default(PriorityClass::PREEMPTION_POLICY, PreemptionPolicy::PreemptLowerPriority);
+            class.set_default(
+                PriorityClass::PREEMPTION_POLICY,
+                PreemptionPolicy::PreemptLowerPriority,
+            );
             class.set_default(PriorityClass::VALUE, 0);
         },
         prepare_create: |object| set_generation(object, 1),
@@ -49,7 +52,10 @@ pub static PRIORITY_CLASS: Kind = Kind {
             findings_of::<PriorityClass>(new, |class, findings| {
                 let old = PriorityClass::of(old);
                 if class.value() != old.value() {
-                    findings.forbidden(class.at.child(PriorityClass::VALUE), "may not be changed in an update.");
+                    findings.forbidden(
+                        class.at.child(PriorityClass::VALUE),
+                        "may not be changed in an update.",
+                    );
                 }
                 class.immutable(PriorityClass::PREEMPTION_POLICY, old, findings);
             })
@@ -60,7 +66,12 @@ pub static PRIORITY_CLASS: Kind = Kind {
         },
         ..Strategy::PLAIN
     },
-    columns: &[integer("Value"), boolean("Global-Default"), column("Age"), column("PreemptionPolicy")],
+    columns: &[
+        integer("Value"),
+        boolean("Global-Default"),
+        column("Age"),
+        column("PreemptionPolicy"),
+    ],
     cells: |object, now_us| {
         let class = PriorityClass::of(object);
         vec![
@@ -78,25 +89,38 @@ fn validate(object: &Value) -> Causes {
     let class = Cursor::<PriorityClass>::root(object);
     let (name, value) = (class.metadata().name(), class.value().unwrap_or(0));
     if name.starts_with("system-") {
-        let reserved = "priority class names with 'system-' prefix are reserved for system use only. error:";
+        let reserved =
+            "priority class names with 'system-' prefix are reserved for system use only. error:";
         let at = Path::root("metadata.name");
         match SYSTEM_CLASSES.iter().find(|(known, _, _)| *known == name) {
             None => {
-                findings.forbidden(at, &format!("{reserved} {name} is not a known system priority class"));
+                findings.forbidden(
+                    at,
+                    &format!("{reserved} {name} is not a known system priority class"),
+                );
             }
             Some((_, known, _)) if *known != value => {
-                findings.forbidden(at, &format!("{reserved} value of {name} PriorityClass must be {known}"));
+                findings.forbidden(
+                    at,
+                    &format!("{reserved} value of {name} PriorityClass must be {known}"),
+                );
             }
             Some(_) if class.global_default() == Some(true) => {
-                findings.forbidden(at, &format!("{reserved} globalDefault of {name} PriorityClass must be false"));
+                findings.forbidden(
+                    at,
+                    &format!("{reserved} globalDefault of {name} PriorityClass must be false"),
+                );
             }
             Some(_) => {}
         }
     } else if value > HIGHEST_USER_PRIORITY {
-        let message = format!("maximum allowed value of a user defined priority is {HIGHEST_USER_PRIORITY}");
+        let message =
+            format!("maximum allowed value of a user defined priority is {HIGHEST_USER_PRIORITY}");
         findings.forbidden(class.at.child(PriorityClass::VALUE), &message);
     }
-    class.field(PriorityClass::PREEMPTION_POLICY).required_one_of(&["PreemptLowerPriority", "Never"], &mut findings);
+    class
+        .field(PriorityClass::PREEMPTION_POLICY)
+        .required_one_of(&["PreemptLowerPriority", "Never"], &mut findings);
     findings.done()
 }
 

@@ -39,25 +39,38 @@ fn validate(spec: Cursor<'_, WorkloadSpec>, findings: &mut Findings) {
     }
     let templates = spec.field(WorkloadSpec::POD_GROUP_TEMPLATES);
     templates.require("", findings);
-    templates.each_distinct(TEMPLATES_MAX, PodGroupTemplate::NAME, findings, &|template, findings| {
-        template.field(PodGroupTemplate::NAME).required_name(names::dns1123_label, findings);
-        pod_group::validate_spec(template.cast(), findings);
-    });
-    let priority = |template: &'_ PodGroupTemplate| (template.priority_class_name().to_owned(), template.priority());
+    templates.each_distinct(
+        TEMPLATES_MAX,
+        PodGroupTemplate::NAME,
+        findings,
+        &|template, findings| {
+            template.field(PodGroupTemplate::NAME).required_name(names::dns1123_label, findings);
+            pod_group::validate_spec(template.cast(), findings);
+        },
+    );
+    let priority = |template: &'_ PodGroupTemplate| {
+        (template.priority_class_name().to_owned(), template.priority())
+    };
     if templates.windows(2).any(|pair| priority(&pair[0]) != priority(&pair[1])) {
         findings.invalid(spec.at, &Value::Null, "detected multiple priority configurations");
     }
-    spec.field(WorkloadSpec::COMPOSITE_POD_GROUP_TEMPLATES).forbid("composite pod groups are not served", findings);
+    spec.field(WorkloadSpec::COMPOSITE_POD_GROUP_TEMPLATES)
+        .forbid("composite pod groups are not served", findings);
 }
 
 fn validate_update(new: &Value, old: &Value) -> Causes {
     findings_at(new, Workload::SPEC, |spec, findings| {
         let old = Workload::of(old).spec();
         spec.immutable_unshown(WorkloadSpec::CONTROLLER_REF, old, findings);
-        let (templates, before) = (spec.field(WorkloadSpec::POD_GROUP_TEMPLATES), old.pod_group_templates());
+        let (templates, before) =
+            (spec.field(WorkloadSpec::POD_GROUP_TEMPLATES), old.pod_group_templates());
         for template in templates.items() {
             match before.iter().find(|old| old.name() == template.name()) {
-                Some(old) => pod_group::validate_change(template.cast(), PodGroupSpec::of(old.json()), findings),
+                Some(old) => pod_group::validate_change(
+                    template.cast(),
+                    PodGroupSpec::of(old.json()),
+                    findings,
+                ),
                 None => findings.forbidden(template.at, "item may not be added"),
             }
         }

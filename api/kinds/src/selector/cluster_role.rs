@@ -7,12 +7,18 @@ use api_types::rbac::ClusterRole;
 use super::Selector;
 
 /// The rules that a ClusterRole gathers from those that it selects, each once; `None` when it has no `aggregationRule`.
-pub fn aggregated_rules<'a>(role: &Value, roles: impl Iterator<Item = &'a Value> + Clone) -> Option<Vec<Value>> {
+pub fn aggregated_rules<'a>(
+    role: &Value,
+    roles: impl Iterator<Item = &'a Value> + Clone,
+) -> Option<Vec<Value>> {
     let (role, mut rules) = (ClusterRole::of(role), Vec::new());
-    let others = roles.map(ClusterRole::of).filter(|other| other.metadata().name() != role.metadata().name());
+    let others = roles
+        .map(ClusterRole::of)
+        .filter(|other| other.metadata().name() != role.metadata().name());
     for selector in role.aggregation_rule().present()?.cluster_role_selectors() {
         let selector = Selector::from_object(selector.json());
-        let selected = others.clone().filter(|other| selector.matches_json(other.metadata().labels().json()));
+        let selected =
+            others.clone().filter(|other| selector.matches_json(other.metadata().labels().json()));
         for rule in selected.flat_map(ClusterRole::rules) {
             if !rules.contains(rule.json()) {
                 rules.push(rule.json().clone());

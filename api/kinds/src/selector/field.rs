@@ -20,9 +20,9 @@ pub fn parse_fields(text: &str) -> Result<Vec<FieldTerm>, String> {
         .into_iter()
         .filter(|term| !term.is_empty())
         .map(|term| {
-            let operator = (0..term.len())
-                .filter(|at| term.is_char_boundary(*at))
-                .find_map(|at| ["!=", "==", "="].into_iter().find(|o| term[at..].starts_with(o)).map(|o| (at, o)));
+            let operator = (0..term.len()).filter(|at| term.is_char_boundary(*at)).find_map(|at| {
+                ["!=", "==", "="].into_iter().find(|o| term[at..].starts_with(o)).map(|o| (at, o))
+            });
             let Some((at, operator)) = operator else {
                 return Err(format!("invalid selector: '{text}'; can't understand '{term}'"));
             };
@@ -57,10 +57,18 @@ fn unescape(text: &str) -> Result<String, String> {
         match c {
             '\\' => match chars.next() {
                 Some(next @ ('\\' | ',' | '=')) => out.push(next),
-                Some(next) => return Err(format!("invalid field selector: invalid escape sequence: \\{next}")),
-                None => return Err("invalid field selector: invalid escape sequence: \\".to_owned()),
+                Some(next) => {
+                    return Err(format!(
+                        "invalid field selector: invalid escape sequence: \\{next}"
+                    ));
+                }
+                None => {
+                    return Err("invalid field selector: invalid escape sequence: \\".to_owned());
+                }
             },
-            ',' | '=' => return Err(format!("invalid field selector: unescaped character in value: {c}")),
+            ',' | '=' => {
+                return Err(format!("invalid field selector: unescaped character in value: {c}"));
+            }
             c => out.push(c),
         }
     }
@@ -86,6 +94,9 @@ mod tests {
         );
         check("a==b", &[("a", "b", true)]);
         check(r"a=b\,c\=d", &[("a", "b,c=d", true)]);
-        assert_eq!(parse_fields("x,y=z").unwrap_err(), "invalid selector: 'x,y=z'; can't understand 'x'");
+        assert_eq!(
+            parse_fields("x,y=z").unwrap_err(),
+            "invalid selector: 'x,y=z'; can't understand 'x'"
+        );
     }
 }

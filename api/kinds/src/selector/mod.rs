@@ -103,7 +103,8 @@ impl Selector {
     /// A map of labels that must all be there (the selector of a Service). None of them selects everything: a Service
     /// without a selector selects nothing, which is for the caller to know.
     pub fn from_map(labels: &Value) -> Self {
-        let mut requirements: Vec<Requirement> = MapOf::<String>::of(labels).iter().map(equals).collect();
+        let mut requirements: Vec<Requirement> =
+            MapOf::<String>::of(labels).iter().map(equals).collect();
         requirements.sort_by(|a, b| a.key.cmp(&b.key));
         Self(requirements)
     }
@@ -115,8 +116,14 @@ impl Selector {
             return Self::nothing();
         }
         let selector = LabelSelector::of(selector);
-        let mut requirements: Vec<Requirement> = selector.match_labels().iter().map(equals).collect();
-        requirements.extend(selector.match_expressions().iter().map(|expression| Self::expression(expression.json())));
+        let mut requirements: Vec<Requirement> =
+            selector.match_labels().iter().map(equals).collect();
+        requirements.extend(
+            selector
+                .match_expressions()
+                .iter()
+                .map(|expression| Self::expression(expression.json())),
+        );
         requirements.sort_by(|a, b| a.key.cmp(&b.key));
         Self(requirements)
     }
@@ -209,7 +216,9 @@ mod tests {
     fn selectors_of_specs_select_what_they_say() {
         let selector = json!({"matchLabels": {"app": "web"}, "matchExpressions": [{"key": "tier", "operator": "NotIn", "values": ["back"]}]});
         assert!(Selector::from_object(&selector).matches_json(&json!({"app": "web"})));
-        assert!(!Selector::from_object(&selector).matches_json(&json!({"app": "web", "tier": "back"})));
+        assert!(
+            !Selector::from_object(&selector).matches_json(&json!({"app": "web", "tier": "back"}))
+        );
         assert!(Selector::from_object(&json!({})).matches_json(&json!({})));
         assert!(!Selector::from_object(&Value::Null).matches_json(&json!({})));
     }

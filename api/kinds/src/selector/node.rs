@@ -1,7 +1,8 @@
 //! Validation of `NodeSelector`, which pods and persistent volumes have.
 
 use api_types::core::{
-    NodeSelector, NodeSelectorOperator as Operator, NodeSelectorRequirement as Requirement, NodeSelectorTerm,
+    NodeSelector, NodeSelectorOperator as Operator, NodeSelectorRequirement as Requirement,
+    NodeSelectorTerm,
 };
 
 use super::object::{validate_key_and_values, validate_operator};
@@ -31,7 +32,8 @@ fn validate_term(term: Cursor<'_, NodeSelectorTerm>, with_values: bool, findings
         }
     }
     for requirement in term.field(NodeSelectorTerm::MATCH_FIELDS).items() {
-        let (operator, values) = (requirement.field(Requirement::OPERATOR), requirement.field(Requirement::VALUES));
+        let (operator, values) =
+            (requirement.field(Requirement::OPERATOR), requirement.field(Requirement::VALUES));
         match operator.read() {
             Some(Operator::In | Operator::NotIn) if values.len() == 1 => {}
             Some(Operator::In | Operator::NotIn) => {
@@ -55,7 +57,10 @@ fn validate_requirement(requirement: Cursor<'_, Requirement>, findings: &mut Fin
     match requirement.operator() {
         Some(Operator::Gt | Operator::Lt) if values.len() == 1 => {}
         Some(Operator::Gt | Operator::Lt) => {
-            findings.required(values.at, "must be specified single value when `operator` is 'Lt' or 'Gt'");
+            findings.required(
+                values.at,
+                "must be specified single value when `operator` is 'Lt' or 'Gt'",
+            );
         }
         _ => validate_operator(requirement.cast(), findings),
     }

@@ -36,7 +36,9 @@ impl NodeTerm {
     /// Reads a term.
     pub fn of(term: &NodeSelectorTerm) -> Self {
         let read = |list: &ListOf<NodeSelectorRequirement>| {
-            Selector(list.iter().map(|requirement| Selector::expression(requirement.json())).collect())
+            Selector(
+                list.iter().map(|requirement| Selector::expression(requirement.json())).collect(),
+            )
         };
         Self { labels: read(term.match_expressions()), fields: read(term.match_fields()) }
     }
@@ -63,7 +65,11 @@ pub struct NodeSelector(Option<Vec<NodeTerm>>);
 impl NodeSelector {
     /// Reads a selector, which may be absent.
     pub fn of(selector: &core::NodeSelector) -> Self {
-        Self(selector.is_present().then(|| selector.node_selector_terms().iter().map(NodeTerm::of).collect()))
+        Self(
+            selector
+                .is_present()
+                .then(|| selector.node_selector_terms().iter().map(NodeTerm::of).collect()),
+        )
     }
 
     /// Whether one of its terms matches. An absent selector matches every node.

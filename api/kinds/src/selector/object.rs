@@ -9,7 +9,10 @@ use crate::validation::Cursor;
 use crate::{meta, names};
 
 /// Findings about a `metav1.LabelSelector`; none about an absent one.
-pub(crate) fn validate_label_selector(selector: Cursor<'_, LabelSelector>, findings: &mut Findings) {
+pub(crate) fn validate_label_selector(
+    selector: Cursor<'_, LabelSelector>,
+    findings: &mut Findings,
+) {
     meta::validate_labels(selector.field(LabelSelector::MATCH_LABELS), findings);
     for requirement in selector.field(LabelSelector::MATCH_EXPRESSIONS).items() {
         validate_operator(requirement, findings);
@@ -19,22 +22,32 @@ pub(crate) fn validate_label_selector(selector: Cursor<'_, LabelSelector>, findi
 
 /// Findings about the operator of a requirement, and the number of its values.
 pub(crate) fn validate_operator(requirement: Cursor<'_, Requirement>, findings: &mut Findings) {
-    let (operator, values) = (requirement.field(Requirement::OPERATOR), requirement.field(Requirement::VALUES));
+    let (operator, values) =
+        (requirement.field(Requirement::OPERATOR), requirement.field(Requirement::VALUES));
     match operator.text() {
         "In" | "NotIn" if values.is_empty() => {
             findings.required(values.at, "must be specified when `operator` is 'In' or 'NotIn'");
         }
         "Exists" | "DoesNotExist" if !values.is_empty() => {
-            findings.forbidden(values.at, "may not be specified when `operator` is 'Exists' or 'DoesNotExist'");
+            findings.forbidden(
+                values.at,
+                "may not be specified when `operator` is 'Exists' or 'DoesNotExist'",
+            );
         }
         "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
         other => findings.invalid(operator.at, other, "not a valid selector operator"),
     }
 }
 
-pub(crate) fn validate_key_and_values(requirement: Cursor<'_, Requirement>, findings: &mut Findings) {
+pub(crate) fn validate_key_and_values(
+    requirement: Cursor<'_, Requirement>,
+    findings: &mut Findings,
+) {
     requirement.field(Requirement::KEY).name(names::qualified_name, findings);
-    requirement.field(Requirement::VALUES).items().for_each(|value| value.name(names::label_value, findings));
+    requirement
+        .field(Requirement::VALUES)
+        .items()
+        .for_each(|value| value.name(names::label_value, findings));
 }
 
 /// A selector as tables print it (`metav1.FormatLabelSelector`): `<none>` when it selects everything.
@@ -63,7 +76,10 @@ mod tests {
     fn selectors_are_judged_as_kubernetes_judges_them() {
         let check = |selector: Value, expected: &[&str]| {
             let mut findings = Findings::default();
-            validate_label_selector(Cursor::new(&selector, Path::root("spec.selector")), &mut findings);
+            validate_label_selector(
+                Cursor::new(&selector, Path::root("spec.selector")),
+                &mut findings,
+            );
             let found: Vec<String> = findings.done().iter().map(ToString::to_string).collect();
             assert_eq!(found, expected);
         };
@@ -76,7 +92,9 @@ mod tests {
         );
         check(
             json!({"matchExpressions": [{"key": "a", "operator": "Is", "values": ["x"]}]}),
-            &["spec.selector.matchExpressions[0].operator: Invalid value: \"Is\": not a valid selector operator"],
+            &[
+                "spec.selector.matchExpressions[0].operator: Invalid value: \"Is\": not a valid selector operator",
+            ],
         );
     }
 
@@ -84,7 +102,10 @@ mod tests {
     fn selectors_are_printed_as_kubectl_prints_them() {
         let check = |selector: Value, expected: &str| assert_eq!(format(&selector), expected);
         check(json!({"matchLabels": {"b": "2", "a": "1"}}), "a=1,b=2");
-        check(json!({"matchExpressions": [{"key": "t", "operator": "In", "values": ["y", "x"]}]}), "t in (x,y)");
+        check(
+            json!({"matchExpressions": [{"key": "t", "operator": "In", "values": ["y", "x"]}]}),
+            "t in (x,y)",
+        );
         check(json!({}), "<none>");
         check(Value::Null, "<none>");
     }

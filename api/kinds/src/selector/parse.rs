@@ -44,7 +44,9 @@ fn scan(text: &str) -> Vec<(Token, String)> {
         let length = if is_symbol(first) {
             symbol(rest, &mut items)
         } else {
-            let end = rest.find(|c: char| is_symbol(c) || matches!(c, ' ' | '\t' | '\r' | '\n')).unwrap_or(rest.len());
+            let end = rest
+                .find(|c: char| is_symbol(c) || matches!(c, ' ' | '\t' | '\r' | '\n'))
+                .unwrap_or(rest.len());
             let word = &rest[..end];
             let token = match word {
                 "in" => Token::In,
@@ -93,7 +95,10 @@ impl Parser {
     /// The next token, where words of operators are words.
     fn peek(&self) -> (Token, &str) {
         let (token, literal) = &self.items[self.position.min(self.items.len() - 1)];
-        (if matches!(token, Token::In | Token::NotIn) { Token::Identifier } else { *token }, literal)
+        (
+            if matches!(token, Token::In | Token::NotIn) { Token::Identifier } else { *token },
+            literal,
+        )
     }
 
     fn take(&mut self) -> (Token, String) {
@@ -108,22 +113,32 @@ impl Parser {
         loop {
             match self.peek() {
                 (Token::Identifier | Token::Not, _) => {
-                    let requirement = self.requirement().map_err(|e| format!("unable to parse requirement: {e}"))?;
+                    let requirement = self
+                        .requirement()
+                        .map_err(|e| format!("unable to parse requirement: {e}"))?;
                     requirements.push(requirement);
                     match self.take() {
                         (Token::End, _) => return Ok(requirements),
                         (Token::Comma, _) => {
                             let (next, literal) = self.peek();
                             if !matches!(next, Token::Identifier | Token::Not) {
-                                return Err(format!("found '{literal}', expected: identifier after ','"));
+                                return Err(format!(
+                                    "found '{literal}', expected: identifier after ','"
+                                ));
                             }
                         }
-                        (_, literal) => return Err(format!("found '{literal}', expected: ',' or 'end of string'")),
+                        (_, literal) => {
+                            return Err(format!(
+                                "found '{literal}', expected: ',' or 'end of string'"
+                            ));
+                        }
                     }
                 }
                 (Token::End, _) => return Ok(requirements),
                 (_, literal) => {
-                    return Err(format!("found '{literal}', expected: !, identifier, or 'end of string'"));
+                    return Err(format!(
+                        "found '{literal}', expected: !, identifier, or 'end of string'"
+                    ));
                 }
             }
         }
@@ -172,7 +187,9 @@ impl Parser {
         let mut values = match self.peek() {
             (Token::Identifier | Token::Comma, _) => self.identifiers()?,
             (Token::Close, _) => vec![String::new()],
-            (_, literal) => return Err(format!("found '{literal}', expected: ',', ')' or identifier")),
+            (_, literal) => {
+                return Err(format!("found '{literal}', expected: ',', ')' or identifier"));
+            }
         };
         self.take();
         values.sort();
@@ -189,7 +206,9 @@ impl Parser {
                     match self.peek() {
                         (Token::Comma, _) => {}
                         (Token::Close, _) => return Ok(values),
-                        (_, literal) => return Err(format!("found '{literal}', expected: ',' or ')'")),
+                        (_, literal) => {
+                            return Err(format!("found '{literal}', expected: ',' or ')'"));
+                        }
                     }
                 }
                 (Token::Comma, _) => {
@@ -205,7 +224,9 @@ impl Parser {
                         _ => {}
                     }
                 }
-                (_, literal) => return Err(format!("found '{literal}', expected: ',', or identifier")),
+                (_, literal) => {
+                    return Err(format!("found '{literal}', expected: ',', or identifier"));
+                }
             }
         }
     }
@@ -236,7 +257,11 @@ fn judge_values(key: &str, operator: &Operator) -> Result<(), String> {
     for (index, value) in values.iter().enumerate() {
         let messages = names::label_value(value);
         if !messages.is_empty() {
-            errors.push(format!("values[{index}][{key}]: Invalid value: {}: {}", quoted(value), messages.join("; ")));
+            errors.push(format!(
+                "values[{index}][{key}]: Invalid value: {}: {}",
+                quoted(value),
+                messages.join("; ")
+            ));
         }
     }
     match errors.len() {
@@ -252,8 +277,12 @@ mod tests {
 
     #[test]
     fn errors_are_those_of_kubernetes() {
-        let check = |text: &str, expected: &str| assert_eq!(parse(text).unwrap_err(), expected, "{text}");
-        check("a b=c", "unable to parse requirement: found 'b', expected: in, notin, =, ==, !=, gt, lt");
+        let check =
+            |text: &str, expected: &str| assert_eq!(parse(text).unwrap_err(), expected, "{text}");
+        check(
+            "a b=c",
+            "unable to parse requirement: found 'b', expected: in, notin, =, ==, !=, gt, lt",
+        );
         check("app in web", "unable to parse requirement: found 'web' expected: '('");
         check("=x", "found '=', expected: !, identifier, or 'end of string'");
         check("a=b,,c=d", "found ',', expected: identifier after ','");
@@ -264,21 +293,19 @@ mod tests {
         );
         check("x in (a", "unable to parse requirement: found '', expected: ',' or ')'");
         check("a=b c", "found 'c', expected: ',' or 'end of string'");
-        assert!(
-            parse("_x=y")
-                .unwrap_err()
-                .starts_with("unable to parse requirement: <nil>: Invalid value: \"_x\": name part must consist of")
-        );
-        assert!(
-            parse("x=-")
-                .unwrap_err()
-                .starts_with("unable to parse requirement: values[0][x]: Invalid value: \"-\": a valid label must be")
-        );
+        assert!(parse("_x=y").unwrap_err().starts_with(
+            "unable to parse requirement: <nil>: Invalid value: \"_x\": name part must consist of"
+        ));
+        assert!(parse("x=-").unwrap_err().starts_with(
+            "unable to parse requirement: values[0][x]: Invalid value: \"-\": a valid label must be"
+        ));
     }
 
     #[test]
     fn selectors_are_written_in_order() {
-        let check = |text: &str, expected: &str| assert_eq!(parse(text).unwrap().to_string(), expected, "{text}");
+        let check = |text: &str, expected: &str| {
+            assert_eq!(parse(text).unwrap().to_string(), expected, "{text}")
+        };
         check("b=c,a", "a,b=c");
         check("x in (c,a,b)", "x in (a,b,c)");
         check("x in ()", "x in ()");

@@ -34,8 +34,12 @@ pub static PERSISTENT_VOLUME_CLAIM: Kind = Kind {
         select_causes: |all, _, old| {
             // A claim that was stored with a group in its source is not asked for a valid one.
             let old = old.map_or(Claim::absent(), Claim::of).spec();
-            let had_group = !old.data_source().api_group().is_empty() || !old.data_source_ref().api_group().is_empty();
-            all.iter().filter(|cause| !had_group || !cause.field.ends_with(".apiGroup")).cloned().collect()
+            let had_group = !old.data_source().api_group().is_empty()
+                || !old.data_source_ref().api_group().is_empty();
+            all.iter()
+                .filter(|cause| !had_group || !cause.field.ends_with(".apiGroup"))
+                .cloned()
+                .collect()
         },
         prepare_create: |object| {
             let claim = Claim::of_mut(object);
@@ -104,7 +108,9 @@ pub(crate) fn set_defaults(object: &mut Value) {
 pub(crate) fn default_claim_spec(spec: &mut Spec) {
     spec.set_default(Spec::VOLUME_MODE, PersistentVolumeMode::Filesystem);
     for name in [Resources::LIMITS, Resources::REQUESTS] {
-        if let Some(list) = spec.get_mut(Spec::RESOURCES).and_then(|resources| resources.get_mut(name)) {
+        if let Some(list) =
+            spec.get_mut(Spec::RESOURCES).and_then(|resources| resources.get_mut(name))
+        {
             canonicalize_list(list.json_mut());
         }
     }
@@ -128,8 +134,15 @@ fn drop_disabled(new: &mut Value, old: Option<&Value>, gates: &FeatureGates) {
 fn agree_on_source(claim: &mut Claim, old: &Spec) {
     let Some(spec) = claim.get_mut(Claim::SPEC) else { return };
     let source = (spec.data_source().kind(), spec.data_source().api_group());
-    let is_known = matches!(source, ("PersistentVolumeClaim", "") | ("VolumeSnapshot", "snapshot.storage.k8s.io"));
-    if !is_known && !spec.has(Spec::DATA_SOURCE_REF) && !old.has(Spec::DATA_SOURCE) && !old.has(Spec::DATA_SOURCE_REF) {
+    let is_known = matches!(
+        source,
+        ("PersistentVolumeClaim", "") | ("VolumeSnapshot", "snapshot.storage.k8s.io")
+    );
+    if !is_known
+        && !spec.has(Spec::DATA_SOURCE_REF)
+        && !old.has(Spec::DATA_SOURCE)
+        && !old.has(Spec::DATA_SOURCE_REF)
+    {
         spec.remove(Spec::DATA_SOURCE);
     }
     if let Some(local) = spec.data_source().present().cloned() {
@@ -154,16 +167,21 @@ pub(crate) fn validate_claim_spec(spec: Cursor<'_, Spec>, findings: &mut Finding
     let (wanted, at) = (resources.requests().at(STORAGE), resources.at.key(STORAGE));
     match wanted.quantity() {
         None => findings.required(at, ""),
-        Some(size) if !size.sign().is_gt() => findings.invalid(at, wanted.json(), "must be greater than zero"),
+        Some(size) if !size.sign().is_gt() => {
+            findings.invalid(at, wanted.json(), "must be greater than zero")
+        }
         Some(_) => {}
     }
     spec.field(Spec::STORAGE_CLASS_NAME).optional_name(names::dns1123_subdomain, findings);
-    spec.field(Spec::VOLUME_ATTRIBUTES_CLASS_NAME).optional_name(names::dns1123_subdomain, findings);
+    spec.field(Spec::VOLUME_ATTRIBUTES_CLASS_NAME)
+        .optional_name(names::dns1123_subdomain, findings);
     spec.field(Spec::VOLUME_MODE).known(findings);
     let local = spec.find(Spec::DATA_SOURCE);
     let reference = spec.find(Spec::DATA_SOURCE_REF).map(|reference| reference.cast());
     local.into_iter().chain(reference).for_each(|one| source(one, findings));
-    spec.field(Spec::DATA_SOURCE_REF).field(Reference::NAMESPACE).optional_name(names::dns1123_label, findings);
+    spec.field(Spec::DATA_SOURCE_REF)
+        .field(Reference::NAMESPACE)
+        .optional_name(names::dns1123_label, findings);
     let Some(local) = local else { return };
     let message = if !spec.data_source_ref().namespace().is_empty() {
         "may not be specified when dataSourceRef.namespace is specified"
@@ -200,7 +218,9 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
             let message = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
             findings.forbidden(spec.at, message);
         }
-        let size = |claim: &Claim| claim.spec().resources().requests().at(STORAGE).quantity().unwrap_or_default();
+        let size = |claim: &Claim| {
+            claim.spec().resources().requests().at(STORAGE).quantity().unwrap_or_default()
+        };
         let given = old.status().capacity().at(STORAGE).quantity().unwrap_or_default();
         if size(new) < size(old) && size(new) <= given {
             let at = Path::root("spec.resources.requests.storage");
@@ -213,8 +233,9 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
             && old.status().has(Status::CURRENT_VOLUME_ATTRIBUTES_CLASS_NAME)
         {
             let to = if attributes.is_set() { "empty string" } else { "nil" };
-            let message =
-                format!("update to {to} is forbidden when status.currentVolumeAttributesClassName is not nil");
+            let message = format!(
+                "update to {to} is forbidden when status.currentVolumeAttributesClassName is not nil"
+            );
             findings.forbidden(attributes.at, &message);
         }
     })
@@ -233,7 +254,10 @@ fn validate_status(status: Cursor<'_, Status>, findings: &mut Findings) {
     for (_, size) in status.field(Status::CAPACITY).entries() {
         non_negative_size(size, findings);
     }
-    health::validate(status.field(Status::HEALTH_STATUS).field(VolumeHealthStatus::HEALTH_CONDITIONS), findings);
+    health::validate(
+        status.field(Status::HEALTH_STATUS).field(VolumeHealthStatus::HEALTH_CONDITIONS),
+        findings,
+    );
     let resizes = status.field(Status::ALLOCATED_RESOURCE_STATUSES);
     for (name, state) in resizes.iter() {
         resource_key(name, resizes.at, findings);
@@ -270,12 +294,16 @@ fn without_allowed_changes(new: &Claim, old: &Claim) -> Spec {
         spec.copy_from(before, Spec::VOLUME_NAME);
     }
     let annotated = old.metadata().annotations().get(OLD_CLASS);
-    if !before.has(Spec::STORAGE_CLASS_NAME) && annotated.is_none_or(|class| class == spec.storage_class_name()) {
+    if !before.has(Spec::STORAGE_CLASS_NAME)
+        && annotated.is_none_or(|class| class == spec.storage_class_name())
+    {
         spec.copy_from(before, Spec::STORAGE_CLASS_NAME);
     }
     if new.status().phase() == Some(Phase::Bound) {
         spec.copy_from(before, Spec::VOLUME_ATTRIBUTES_CLASS_NAME);
-        if let Some(requests) = spec.get_mut(Spec::RESOURCES).and_then(|all| all.get_mut(Resources::REQUESTS)) {
+        if let Some(requests) =
+            spec.get_mut(Spec::RESOURCES).and_then(|all| all.get_mut(Resources::REQUESTS))
+        {
             match before.resources().requests().get(STORAGE) {
                 Some(size) => requests.insert(STORAGE, size),
                 None => drop(requests.remove(STORAGE)),
@@ -289,7 +317,8 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let claim = Claim::of(object);
     let (spec, status) = (claim.spec(), claim.status());
     let is_deleted = claim.metadata().deletion_timestamp().is_present();
-    let phase = if is_deleted { "Terminating" } else { status.text(Status::PHASE).unwrap_or_default() };
+    let phase =
+        if is_deleted { "Terminating" } else { status.text(Status::PHASE).unwrap_or_default() };
     let bound = !spec.volume_name().is_empty();
     let capacity = status.capacity().at(STORAGE).quantity().unwrap_or_default().to_string();
     let class = match claim.metadata().annotations().at(OLD_CLASS) {
@@ -315,8 +344,7 @@ mod tests {
     use super::*;
 
     fn claim() -> Value {
-        let mut claim =
-            json!({"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
+        let mut claim = json!({"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
         set_defaults(&mut claim);
         claim
     }
@@ -326,8 +354,10 @@ mod tests {
         let check = |change: fn(&mut Value), expected: &[&str]| {
             let mut object = claim();
             change(&mut object["spec"]);
-            let found: Vec<String> =
-                (PERSISTENT_VOLUME_CLAIM.strategy.validate)(&object).iter().map(ToString::to_string).collect();
+            let found: Vec<String> = (PERSISTENT_VOLUME_CLAIM.strategy.validate)(&object)
+                .iter()
+                .map(ToString::to_string)
+                .collect();
             assert_eq!(found, expected);
         };
         check(|_| {}, &[]);

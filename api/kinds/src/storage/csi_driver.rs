@@ -11,8 +11,10 @@ use crate::kind::{age, boolean, column};
 use crate::validation::{Cursor, findings_at};
 use crate::{Cell, Gate, Kind, Strategy, strategy};
 
-const GATED: GatedFields =
-    &[(Gate::VolumeLimitScaling, &[fields![CSIDriver::SPEC, Spec::PREVENT_POD_SCHEDULING_IF_MISSING]])];
+const GATED: GatedFields = &[(
+    Gate::VolumeLimitScaling,
+    &[fields![CSIDriver::SPEC, Spec::PREVENT_POD_SCHEDULING_IF_MISSING]],
+)];
 
 /// CSIDriver.
 pub static CSI_DRIVER: Kind = Kind {
@@ -30,7 +32,11 @@ pub static CSI_DRIVER: Kind = Kind {
             findings_at(new, CSIDriver::SPEC, |spec, findings| {
                 let (old, attach) = (CSIDriver::of(old).spec(), Spec::ATTACH_REQUIRED);
                 // Kubernetes misspells the field.
-                findings.immutable(spec.at.field("attachedRequired"), spec.json_at(attach), old.json_at(attach));
+                findings.immutable(
+                    spec.at.field("attachedRequired"),
+                    spec.json_at(attach),
+                    old.json_at(attach),
+                );
                 spec.immutable(Spec::VOLUME_LIFECYCLE_MODES, old, findings);
             })
         },
@@ -70,28 +76,41 @@ fn set_defaults(driver: &mut Value) {
 }
 
 fn validate(spec: Cursor<'_, Spec>, findings: &mut Findings) {
-    spec.field(Spec::FS_GROUP_POLICY).one_of(&["File", "None", "ReadWriteOnceWithFSType"], findings);
+    spec.field(Spec::FS_GROUP_POLICY)
+        .one_of(&["File", "None", "ReadWriteOnceWithFSType"], findings);
     let tokens = spec.field(Spec::TOKEN_REQUESTS);
     tokens.unique_field(TokenRequest::AUDIENCE, findings);
     for token in tokens.items() {
         let lifetime = token.field(TokenRequest::EXPIRATION_SECONDS);
         lifetime.within(600.., "may not specify a duration less than 10 minutes", findings);
-        lifetime.within(..=1 << 32, "may not specify a duration larger than 2^32 seconds", findings);
+        lifetime.within(
+            ..=1 << 32,
+            "may not specify a duration larger than 2^32 seconds",
+            findings,
+        );
     }
     let modes = spec.field(Spec::VOLUME_LIFECYCLE_MODES);
     modes.iter().for_each(|mode| findings.one_of(modes.at, mode, &["Persistent", "Ephemeral"]));
     let period = spec.field(Spec::NODE_ALLOCATABLE_UPDATE_PERIOD_SECONDS);
     period.within(10.., "must be greater than or equal to 10 seconds", findings);
-    if let Some(field) = spec.find(Spec::SERVICE_ACCOUNT_TOKEN_IN_SECRETS).filter(|_| tokens.is_empty()) {
-        field.invalid("serviceAccountTokenInSecrets is set but no tokenRequests are specified", findings);
+    if let Some(field) =
+        spec.find(Spec::SERVICE_ACCOUNT_TOKEN_IN_SECRETS).filter(|_| tokens.is_empty())
+    {
+        field.invalid(
+            "serviceAccountTokenInSecrets is set but no tokenRequests are specified",
+            findings,
+        );
     }
 }
 
 fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
     let spec = CSIDriver::of(new).spec();
-    let is_news = old.is_none_or(|old| CSIDriver::of(old).spec().token_requests() != spec.token_requests());
+    let is_news =
+        old.is_none_or(|old| CSIDriver::of(old).spec().token_requests() != spec.token_requests());
     let message = "spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set to true to prevent possible logging of tokens in volume attributes";
-    let applies = is_news && !spec.token_requests().is_empty() && !spec.has(Spec::SERVICE_ACCOUNT_TOKEN_IN_SECRETS);
+    let applies = is_news
+        && !spec.token_requests().is_empty()
+        && !spec.has(Spec::SERVICE_ACCOUNT_TOKEN_IN_SECRETS);
     applies.then(|| message.to_owned()).into_iter().collect()
 }
 

@@ -19,7 +19,8 @@ use crate::{Causes, Kind, Strategy, names};
 /// The limit of the CSI specification.
 const NODE_ID_BYTES_MAX: usize = 256;
 
-const GATED: GatedFields = &[(Gate::CSIVolumeHealth, &[fields![CSINode::STATUS, CSINodeStatus::STORAGE_HEALTH]])];
+const GATED: GatedFields =
+    &[(Gate::CSIVolumeHealth, &[fields![CSINode::STATUS, CSINodeStatus::STORAGE_HEALTH]])];
 
 /// CSINode.
 pub static CSI_NODE: Kind = Kind {
@@ -51,7 +52,10 @@ fn validate(spec: Cursor<'_, CSINodeSpec>, findings: &mut Findings) {
         if id.require("", findings) && id.text().len() > NODE_ID_BYTES_MAX {
             id.invalid(&format!("must be {NODE_ID_BYTES_MAX} characters or less"), findings);
         }
-        driver.field(CSINodeDriver::ALLOCATABLE).field(VolumeNodeResources::COUNT).non_negative(findings);
+        driver
+            .field(CSINodeDriver::ALLOCATABLE)
+            .field(VolumeNodeResources::COUNT)
+            .non_negative(findings);
         let keys = driver.field(CSINodeDriver::TOPOLOGY_KEYS);
         let mut seen = BTreeSet::new();
         // Kubernetes names the driver, not the key.
@@ -68,11 +72,14 @@ fn validate(spec: Cursor<'_, CSINodeSpec>, findings: &mut Findings) {
 
 /// Drivers come and go. Of one that stays, only `allocatable` changes.
 fn validate_update(new: &Value, old: &Value) -> Causes {
-    let before: BTreeMap<_, _> = CSINode::of(old).spec().drivers().iter().map(|old| (old.name(), old)).collect();
+    let before: BTreeMap<_, _> =
+        CSINode::of(old).spec().drivers().iter().map(|old| (old.name(), old)).collect();
     findings_at(new, CSINode::SPEC, |spec, findings| {
         for driver in spec.drivers() {
             let Some(old) = before.get(driver.name()) else { continue };
-            if old.node_id() != driver.node_id() || !same(old.topology_keys().json(), driver.topology_keys().json()) {
+            if old.node_id() != driver.node_id()
+                || !same(old.topology_keys().json(), driver.topology_keys().json())
+            {
                 findings.invalid(spec.at.child(CSINodeSpec::DRIVERS), driver.json(), IMMUTABLE);
             }
         }

@@ -28,7 +28,11 @@ pub static CSI_STORAGE_CAPACITY: Kind = Kind {
         },
         validate,
         validate_update: |new, old| {
-            immutable_fields(new, old, &[Capacity::NODE_TOPOLOGY.untyped(), Capacity::STORAGE_CLASS_NAME.untyped()])
+            immutable_fields(
+                new,
+                old,
+                &[Capacity::NODE_TOPOLOGY.untyped(), Capacity::STORAGE_CLASS_NAME.untyped()],
+            )
         },
         warnings: |capacity, _| {
             let mut warnings = Warnings::default();

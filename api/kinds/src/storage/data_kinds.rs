@@ -22,8 +22,16 @@ pub const ALL: &[DataKind] = &[
     DataKind { group: "", plural: "persistentvolumes", kind: "PersistentVolume" },
     DataKind { group: SNAPSHOTS, plural: "volumesnapshots", kind: "VolumeSnapshot" },
     DataKind { group: SNAPSHOTS, plural: "volumesnapshotcontents", kind: "VolumeSnapshotContent" },
-    DataKind { group: GROUP_SNAPSHOTS, plural: "volumegroupsnapshots", kind: "VolumeGroupSnapshot" },
-    DataKind { group: GROUP_SNAPSHOTS, plural: "volumegroupsnapshotcontents", kind: "VolumeGroupSnapshotContent" },
+    DataKind {
+        group: GROUP_SNAPSHOTS,
+        plural: "volumegroupsnapshots",
+        kind: "VolumeGroupSnapshot",
+    },
+    DataKind {
+        group: GROUP_SNAPSHOTS,
+        plural: "volumegroupsnapshotcontents",
+        kind: "VolumeGroupSnapshotContent",
+    },
 ];
 
 impl DataKind {

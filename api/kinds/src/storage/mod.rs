@@ -25,7 +25,8 @@ use crate::{Kind, Scope};
 pub(crate) const STORAGE: &str = "storage";
 
 /// What the cluster-wide kinds of CSI share.
-const CSI_BASE: Kind = Kind { group: "storage.k8s.io", scope: Scope::Cluster, returns_deleted: true, ..Kind::BASE };
+const CSI_BASE: Kind =
+    Kind { group: "storage.k8s.io", scope: Scope::Cluster, returns_deleted: true, ..Kind::BASE };
 
 /// Findings about access modes.
 fn access_modes(modes: Cursor<'_, ListOf<AccessMode>>, why: &str, findings: &mut Findings) {
@@ -56,6 +57,7 @@ fn short_modes(modes: &ListOf<AccessMode>) -> String {
         (AccessMode::ReadWriteMany, "RWX"),
         (AccessMode::ReadWriteOncePod, "RWOP"),
     ];
-    let given = short.into_iter().filter(|(mode, _)| modes.iter().any(|given| given == Some(*mode)));
+    let given =
+        short.into_iter().filter(|(mode, _)| modes.iter().any(|given| given == Some(*mode)));
     given.map(|(_, short)| short).collect::<Vec<_>>().join(",")
 }

@@ -5,15 +5,16 @@
 
 use api_json::Value;
 use api_types::core::{
-    AWSElasticBlockStoreVolumeSource as ElasticBlockStore, AzureDataDiskCachingMode, AzureDataDiskKind,
-    AzureDiskVolumeSource as AzureDisk, AzureFilePersistentVolumeSource as AzureFile, CephFSVolumeSource as CephFs,
+    AWSElasticBlockStoreVolumeSource as ElasticBlockStore, AzureDataDiskCachingMode,
+    AzureDataDiskKind, AzureDiskVolumeSource as AzureDisk,
+    AzureFilePersistentVolumeSource as AzureFile, CephFSVolumeSource as CephFs,
     CinderVolumeSource as Cinder, FCVolumeSource as FibreChannel, FlexVolumeSource as Flex,
     FlockerVolumeSource as Flocker, GCEPersistentDiskVolumeSource as PersistentDisk,
     GlusterfsPersistentVolumeSource as Glusterfs, HostPathType, HostPathVolumeSource as HostPath,
     ISCSIVolumeSource as Iscsi, LocalObjectReference, NFSVolumeSource as Nfs,
-    PhotonPersistentDiskVolumeSource as Photon, PortworxVolumeSource as Portworx, QuobyteVolumeSource as Quobyte,
-    RBDVolumeSource as Rbd, ScaleIOVolumeSource as ScaleIo, StorageOSVolumeSource as StorageOs, Volume,
-    VsphereVirtualDiskVolumeSource as Vsphere,
+    PhotonPersistentDiskVolumeSource as Photon, PortworxVolumeSource as Portworx,
+    QuobyteVolumeSource as Quobyte, RBDVolumeSource as Rbd, ScaleIOVolumeSource as ScaleIo,
+    StorageOSVolumeSource as StorageOs, Volume, VsphereVirtualDiskVolumeSource as Vsphere,
 };
 use api_types::{Field, View};
 
@@ -86,7 +87,8 @@ pub(crate) fn validate_one<S>(
         if first.is_none() || tolerated.is_some_and(|tolerated| tolerated.name() == field.name()) {
             check(source.shown_at(owner.at.field(checked_as)), findings);
         } else {
-            findings.forbidden(owner.at.field(refused_as), "may not specify more than 1 volume type");
+            findings
+                .forbidden(owner.at.field(refused_as), "may not specify more than 1 volume type");
         }
         first = first.or(Some(field.name()));
     }
@@ -153,11 +155,12 @@ pub(super) fn persistent_iscsi(source: Cursor<'_, Iscsi>, findings: &mut Finding
 
 /// `unknown_format` is the message about a name of none of the three formats.
 fn iscsi_with(unknown_format: &str, source: Cursor<'_, Iscsi>, findings: &mut Findings) {
-    let check_name = |name: Cursor<'_, String>, findings: &mut Findings| match is_iscsi_name(name.text()) {
-        Some(true) => {}
-        Some(false) => name.invalid("must be valid format", findings),
-        None => name.invalid(unknown_format, findings),
-    };
+    let check_name =
+        |name: Cursor<'_, String>, findings: &mut Findings| match is_iscsi_name(name.text()) {
+            Some(true) => {}
+            Some(false) => name.invalid("must be valid format", findings),
+            None => name.invalid(unknown_format, findings),
+        };
     source.field(Iscsi::TARGET_PORTAL).require("", findings);
     if source.field(Iscsi::IQN).require("", findings) {
         check_name(source.field(Iscsi::IQN), findings);
@@ -175,7 +178,8 @@ fn iscsi_with(unknown_format: &str, source: Cursor<'_, Iscsi>, findings: &mut Fi
 fn is_iscsi_name(name: &str) -> Option<bool> {
     let (format, rest) = name.split_at_checked(3)?;
     let is_identifier = |length: usize| {
-        rest.chars().count() == length + 1 && rest.chars().skip(1).all(|letter| letter.is_ascii_alphanumeric())
+        rest.chars().count() == length + 1
+            && rest.chars().skip(1).all(|letter| letter.is_ascii_alphanumeric())
     };
     match format {
         "eui" => Some(is_identifier(16)),
@@ -184,9 +188,13 @@ fn is_iscsi_name(name: &str) -> Option<bool> {
             let (domain, suffix) = rest.split_once(':').unwrap_or_default();
             date.replace(|letter: char| letter.is_ascii_digit(), "0") == ".0000-00."
                 && !domain.is_empty()
-                && domain.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'))
+                && domain
+                    .bytes()
+                    .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'))
                 && !suffix.is_empty()
-                && !suffix.bytes().any(|byte| byte.is_ascii_whitespace() || b",;*&$|".contains(&byte))
+                && !suffix
+                    .bytes()
+                    .any(|byte| byte.is_ascii_whitespace() || b",;*&$|".contains(&byte))
         })),
         _ => None,
     }
@@ -204,7 +212,10 @@ pub(crate) fn glusterfs(source: Cursor<'_, Glusterfs>, findings: &mut Findings) 
     require_all(source, &[Glusterfs::ENDPOINTS, Glusterfs::PATH], findings);
     match source.find(Glusterfs::ENDPOINTS_NAMESPACE) {
         Some(namespace) if namespace.is_blank() => {
-            namespace.invalid("if the endpointnamespace is set, it must be a valid namespace name", findings);
+            namespace.invalid(
+                "if the endpointnamespace is set, it must be a valid namespace name",
+                findings,
+            );
         }
         Some(namespace) => namespace.name(names::dns1123_label, findings),
         None => {}
@@ -213,9 +224,15 @@ pub(crate) fn glusterfs(source: Cursor<'_, Glusterfs>, findings: &mut Findings) 
 
 pub(crate) fn flocker(source: Cursor<'_, Flocker>, findings: &mut Findings) {
     match (source.dataset_name().is_empty(), source.dataset_uuid().is_empty()) {
-        (true, true) => findings.required(source.at, "one of datasetName and datasetUUID is required"),
+        (true, true) => {
+            findings.required(source.at, "one of datasetName and datasetUUID is required")
+        }
         (false, false) => {
-            findings.invalid(source.at, "resource", "datasetName and datasetUUID can not be specified simultaneously");
+            findings.invalid(
+                source.at,
+                "resource",
+                "datasetName and datasetUUID can not be specified simultaneously",
+            );
         }
         _ => {}
     }
@@ -262,7 +279,8 @@ pub(crate) fn quobyte(source: Cursor<'_, Quobyte>, findings: &mut Findings) {
 }
 
 pub(crate) fn fibre_channel(source: Cursor<'_, FibreChannel>, findings: &mut Findings) {
-    let (targets, unit) = (source.field(FibreChannel::TARGET_WWNS), source.field(FibreChannel::LUN));
+    let (targets, unit) =
+        (source.field(FibreChannel::TARGET_WWNS), source.field(FibreChannel::LUN));
     if source.wwids().is_empty() {
         targets.require("must specify either targetWWNs or wwids, but not both", findings);
     } else if !targets.is_empty() {
@@ -301,7 +319,10 @@ pub(crate) fn azure_disk(source: Cursor<'_, AzureDisk>, findings: &mut Findings)
             "/subscriptions/{sub-id}/resourcegroups/{group-name}/providers/microsoft.compute/disks/{disk-id}",
         )
     } else {
-        ("https://", "https://{account-name}.blob.core.windows.net/{container-name}/{disk-name}.vhd")
+        (
+            "https://",
+            "https://{account-name}.blob.core.windows.net/{container-name}/{disk-name}.vhd",
+        )
     };
     if !source.disk_uri().starts_with(prefix) {
         findings.unsupported(source.at.child(AzureDisk::DISK_URI), source.disk_uri(), &[pattern]);

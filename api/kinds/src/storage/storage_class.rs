@@ -4,7 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::Value;
-use api_types::core::{PersistentVolumeReclaimPolicy, TopologySelectorLabelRequirement, TopologySelectorTerm};
+use api_types::core::{
+    PersistentVolumeReclaimPolicy, TopologySelectorLabelRequirement, TopologySelectorTerm,
+};
 use api_types::meta::ObjectMeta;
 use api_types::storage::{StorageClass, VolumeBindingMode};
 use api_types::{ListOf, MapOf, View};
@@ -37,7 +39,11 @@ pub static STORAGE_CLASS: Kind = Kind {
     },
     name_cell: Some(|object| {
         let metadata = StorageClass::of(object).metadata();
-        if is_marked_default(metadata) { format!("{} (default)", metadata.name()) } else { metadata.name().to_owned() }
+        if is_marked_default(metadata) {
+            format!("{} (default)", metadata.name())
+        } else {
+            metadata.name().to_owned()
+        }
     }),
     columns: &[
         column("Provisioner"),
@@ -55,8 +61,10 @@ const PARAMETERS_MAX: usize = 512;
 const PARAMETERS_BYTES_MAX: usize = 256 * 1024;
 
 /// The annotations that mark a class as the default.
-pub const IS_DEFAULT: [&str; 2] =
-    ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
+pub const IS_DEFAULT: [&str; 2] = [
+    "storageclass.kubernetes.io/is-default-class",
+    "storageclass.beta.kubernetes.io/is-default-class",
+];
 
 fn is_marked_default(class: &ObjectMeta) -> bool {
     IS_DEFAULT.iter().any(|mark| class.annotations().at(mark) == "true")
@@ -98,7 +106,9 @@ pub(super) fn validate_driver_and_parameters(
     }
     if parameters.len() > PARAMETERS_MAX {
         findings.too_long(parameters.at, PARAMETERS_MAX);
-    } else if parameters.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() > PARAMETERS_BYTES_MAX {
+    } else if parameters.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
+        > PARAMETERS_BYTES_MAX
+    {
         findings.too_long(parameters.at, PARAMETERS_BYTES_MAX);
     }
 }
@@ -132,11 +142,15 @@ fn topologies(terms: Cursor<'_, ListOf<TopologySelectorTerm>>, findings: &mut Fi
             let values = expression.field(TopologySelectorLabelRequirement::VALUES);
             values.require("", findings);
             values.unique(findings);
-            expression.field(TopologySelectorLabelRequirement::KEY).name(names::qualified_name, findings);
+            expression
+                .field(TopologySelectorLabelRequirement::KEY)
+                .name(names::qualified_name, findings);
         }
         expressions.unique_field(TopologySelectorLabelRequirement::KEY, findings);
         let all = term.read().match_label_expressions().iter();
-        if !seen.insert(all.map(|one| (one.key(), one.values().iter().collect::<BTreeSet<_>>())).collect()) {
+        if !seen.insert(
+            all.map(|one| (one.key(), one.values().iter().collect::<BTreeSet<_>>())).collect(),
+        ) {
             findings.duplicate(expressions.at, "");
         }
     }

@@ -2,10 +2,11 @@
 
 use api_json::Value;
 use api_types::core::{
-    CSIPersistentVolumeSource as Csi, CinderPersistentVolumeSource, ISCSIVolumeSource, LocalVolumeSource, NodeSelector,
-    NodeSelectorTerm, PersistentVolume, PersistentVolumeMode, PersistentVolumePhase as Phase,
-    PersistentVolumeReclaimPolicy as ReclaimPolicy, PersistentVolumeSpec as Spec, PersistentVolumeStatus as Status,
-    SecretReference, StorageOSPersistentVolumeSource, Volume, VolumeNodeAffinity,
+    CSIPersistentVolumeSource as Csi, CinderPersistentVolumeSource, ISCSIVolumeSource,
+    LocalVolumeSource, NodeSelector, NodeSelectorTerm, PersistentVolume, PersistentVolumeMode,
+    PersistentVolumePhase as Phase, PersistentVolumeReclaimPolicy as ReclaimPolicy,
+    PersistentVolumeSpec as Spec, PersistentVolumeStatus as Status, SecretReference,
+    StorageOSPersistentVolumeSource, Volume, VolumeNodeAffinity,
 };
 use api_types::meta::ObjectMeta;
 use api_types::{Enum, Field, Time, View, typed};
@@ -69,13 +70,20 @@ pub static PERSISTENT_VOLUME: Kind = Kind {
 const OLD_MOUNT_OPTIONS: &str = "volume.beta.kubernetes.io/mount-options";
 /// Annotations that fields came in place of.
 const DEPRECATED_ANNOTATIONS: &[(&str, &str)] = &[
-    ("volume.beta.kubernetes.io/storage-class", "deprecated since v1.8; use \"storageClassName\" attribute instead"),
+    (
+        "volume.beta.kubernetes.io/storage-class",
+        "deprecated since v1.8; use \"storageClassName\" attribute instead",
+    ),
     (OLD_MOUNT_OPTIONS, "deprecated since v1.31; use \"mountOptions\" attribute instead"),
 ];
 /// Volume sources whose driver Kubernetes has removed, and what its warnings call them.
 const DEPRECATED_SOURCES: &[(Field<Spec, Value>, &str, &str)] = &[
     (Spec::CEPHFS.untyped(), "cephfs", "deprecated in v1.28, non-functional in v1.31+"),
-    (Spec::PHOTON_PERSISTENT_DISK.untyped(), "photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
+    (
+        Spec::PHOTON_PERSISTENT_DISK.untyped(),
+        "photonPersistentDisk",
+        "deprecated in v1.11, non-functional in v1.16+",
+    ),
     (Spec::SCALE_IO.untyped(), "scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
     (Spec::STORAGEOS.untyped(), "storageOS", "deprecated in v1.22, non-functional in v1.25+"),
     (Spec::GLUSTERFS.untyped(), "glusterfs", "deprecated in v1.25, non-functional in v1.26+"),
@@ -132,15 +140,21 @@ const RENAMED_LABELS: &[(&str, &str)] = &[
 
 fn warnings(volume: &Value) -> Vec<String> {
     let mut warnings = Warnings::default();
-    let (metadata, spec) =
-        (Cursor::top(volume, PersistentVolume::METADATA), Cursor::top(volume, PersistentVolume::SPEC));
+    let (metadata, spec) = (
+        Cursor::top(volume, PersistentVolume::METADATA),
+        Cursor::top(volume, PersistentVolume::SPEC),
+    );
     warnings.annotations(metadata, DEPRECATED_ANNOTATIONS);
     if spec.persistent_volume_reclaim_policy() == Some(ReclaimPolicy::Recycle) {
         let message = "The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic provisioning.";
         warnings.at(spec.at.child(Spec::PERSISTENT_VOLUME_RECLAIM_POLICY), message);
     }
     let affinity = spec.field(Spec::NODE_AFFINITY);
-    for term in affinity.field(VolumeNodeAffinity::REQUIRED).field(NodeSelector::NODE_SELECTOR_TERMS).items() {
+    for term in affinity
+        .field(VolumeNodeAffinity::REQUIRED)
+        .field(NodeSelector::NODE_SELECTOR_TERMS)
+        .items()
+    {
         warnings.node_selector_term(term, false);
     }
     for (_, name, message) in DEPRECATED_SOURCES.iter().filter(|(source, ..)| spec.has(*source)) {
@@ -164,7 +178,8 @@ fn set_defaults(object: &mut Value) {
 
 /// Records when the phase last changed, unless an update of the status says so itself.
 pub fn stamp_phase(new: &mut Value, old: &Value, now_us: i64) {
-    let (status, before) = (PersistentVolume::of_mut(new).status_mut(), PersistentVolume::of(old).status());
+    let (status, before) =
+        (PersistentVolume::of_mut(new).status_mut(), PersistentVolume::of(old).status());
     let time = status.last_phase_transition_time();
     if status.text(Status::PHASE) == before.text(Status::PHASE) {
         if !time.is_present() {
@@ -191,7 +206,8 @@ fn validate(object: &Value) -> Causes {
                 amount.invalid("must be greater than zero", findings);
             }
         }
-        spec.field(Spec::PERSISTENT_VOLUME_RECLAIM_POLICY).supported(ReclaimPolicy::NAMES, findings);
+        spec.field(Spec::PERSISTENT_VOLUME_RECLAIM_POLICY)
+            .supported(ReclaimPolicy::NAMES, findings);
         if let Some(affinity) = spec.find(Spec::NODE_AFFINITY) {
             let required = affinity.field(VolumeNodeAffinity::REQUIRED);
             if required.require("must specify required node constraints", findings) {
@@ -200,7 +216,9 @@ fn validate(object: &Value) -> Causes {
         }
         let metadata = Cursor::top(object, PersistentVolume::METADATA);
         validate_source(spec, metadata.name(), findings);
-        if is_root(spec.host_path().path()) && spec.persistent_volume_reclaim_policy() == Some(ReclaimPolicy::Recycle) {
+        if is_root(spec.host_path().path())
+            && spec.persistent_volume_reclaim_policy() == Some(ReclaimPolicy::Recycle)
+        {
             let policy = spec.field(Spec::PERSISTENT_VOLUME_RECLAIM_POLICY);
             policy.forbid("may not be 'recycle' for a hostPath mount of '/'", findings);
         }
@@ -209,10 +227,12 @@ fn validate(object: &Value) -> Causes {
         if let Some(class) = spec.find(Spec::VOLUME_ATTRIBUTES_CLASS_NAME) {
             class.require("an empty string is disallowed", findings);
             class.optional_name(names::dns1123_subdomain, findings);
-            spec.field(Spec::CSI).require("has to be specified when using volumeAttributesClassName", findings);
+            spec.field(Spec::CSI)
+                .require("has to be specified when using volumeAttributesClassName", findings);
         }
         let annotations = metadata.field(ObjectMeta::ANNOTATIONS);
-        if annotations.contains_key(OLD_MOUNT_OPTIONS) && !WITH_OLD_MOUNT_OPTIONS.iter().any(|source| spec.has(*source))
+        if annotations.contains_key(OLD_MOUNT_OPTIONS)
+            && !WITH_OLD_MOUNT_OPTIONS.iter().any(|source| spec.has(*source))
         {
             findings.forbidden(
                 annotations.at.field(OLD_MOUNT_OPTIONS),
@@ -239,7 +259,8 @@ pub(super) fn validate_source(spec: Cursor<'_, Spec>, name: &str, findings: &mut
     if first == Some(Spec::LOCAL.name()) {
         spec.field(Spec::NODE_AFFINITY).require("Local volume requires node affinity", findings);
     } else if first == Some(Spec::ISCSI.name())
-        && let Some(fault) = sources::iscsi_interface_fault(ISCSIVolumeSource::of(iscsi.value), name)
+        && let Some(fault) =
+            sources::iscsi_interface_fault(ISCSIVolumeSource::of(iscsi.value), name)
     {
         findings.invalid(iscsi.at.field("targetportal"), iscsi.target_portal(), fault);
     }
@@ -288,14 +309,18 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
     findings_at(new, PersistentVolume::SPEC, |spec, findings| {
         let mut old = PersistentVolume::of(old).spec().clone();
         // This Secret can be added, so that a volume can be expanded.
-        if let Some(csi) = old.get_mut(Spec::CSI).filter(|csi| !csi.has(Csi::CONTROLLER_EXPAND_SECRET_REF)) {
+        if let Some(csi) =
+            old.get_mut(Spec::CSI).filter(|csi| !csi.has(Csi::CONTROLLER_EXPAND_SECRET_REF))
+        {
             csi.copy_from(spec.csi(), Csi::CONTROLLER_EXPAND_SECRET_REF);
         }
         if SOURCES.iter().any(|(name, _)| !same_in(name.name(), spec.get(*name), old.get(*name))) {
             let at = Path::root("spec.persistentvolumesource");
             findings.forbidden(at, "spec.persistentvolumesource is immutable after creation");
         }
-        if old.has(Spec::VOLUME_ATTRIBUTES_CLASS_NAME) && !spec.has(Spec::VOLUME_ATTRIBUTES_CLASS_NAME) {
+        if old.has(Spec::VOLUME_ATTRIBUTES_CLASS_NAME)
+            && !spec.has(Spec::VOLUME_ATTRIBUTES_CLASS_NAME)
+        {
             let at = spec.at.child(Spec::VOLUME_ATTRIBUTES_CLASS_NAME);
             findings.forbidden(at, "update from non-nil value to nil is forbidden");
         }
@@ -304,13 +329,15 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
 }
 
 fn validate_gated(new: &Value, old: Option<&Value>, gates: &FeatureGates) -> Causes {
-    let before = old.map_or(PersistentVolume::absent(), PersistentVolume::of).spec().node_affinity();
+    let before =
+        old.map_or(PersistentVolume::absent(), PersistentVolume::of).spec().node_affinity();
     findings_at(new, PersistentVolume::SPEC, |spec, findings| {
         let spec = spec.shown_at(Path::OBJECT);
         let affinity = spec.field(Spec::NODE_AFFINITY);
         let is_fixed = before.is_present() && !gates.enabled(Gate::MutablePVNodeAffinity);
         if is_fixed && !same(affinity.value, with_renamed_labels(before, &affinity).json()) {
-            affinity.invalid("field is immutable, except for updating from beta label to GA", findings);
+            affinity
+                .invalid("field is immutable, except for updating from beta label to GA", findings);
         }
     })
 }
@@ -321,9 +348,12 @@ fn with_renamed_labels(old: &VolumeNodeAffinity, new: &VolumeNodeAffinity) -> Vo
     let terms = renamed.get_mut(VolumeNodeAffinity::REQUIRED).into_iter();
     let terms = terms.flat_map(|required| required.each_mut(NodeSelector::NODE_SELECTOR_TERMS));
     for (term, wanted) in terms.zip(new.required().node_selector_terms()) {
-        for (expression, wanted) in term.each_mut(NodeSelectorTerm::MATCH_EXPRESSIONS).zip(wanted.match_expressions()) {
+        for (expression, wanted) in
+            term.each_mut(NodeSelectorTerm::MATCH_EXPRESSIONS).zip(wanted.match_expressions())
+        {
             // An empty key is refused as such.
-            if wanted.key().is_empty() || RENAMED_LABELS.contains(&(expression.key(), wanted.key())) {
+            if wanted.key().is_empty() || RENAMED_LABELS.contains(&(expression.key(), wanted.key()))
+            {
                 expression.set_key(wanted.key());
             }
         }
@@ -335,8 +365,10 @@ fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
     let volume = PersistentVolume::of(object);
     let (spec, status) = (volume.spec(), volume.status());
     let is_deleted = volume.metadata().deletion_timestamp().is_present();
-    let phase = if is_deleted { "Terminating" } else { status.text(Status::PHASE).unwrap_or_default() };
-    let claim = spec.claim_ref().present().map(|claim| format!("{}/{}", claim.namespace(), claim.name()));
+    let phase =
+        if is_deleted { "Terminating" } else { status.text(Status::PHASE).unwrap_or_default() };
+    let claim =
+        spec.claim_ref().present().map(|claim| format!("{}/{}", claim.namespace(), claim.name()));
     vec![
         spec.capacity().at(STORAGE).quantity().unwrap_or_default().to_string().into(),
         short_modes(spec.access_modes()).into(),
@@ -367,7 +399,10 @@ mod tests {
             assert_eq!(found, expected);
         };
         check(|_| {}, &[]);
-        check(|s| drop(crate::path::remove(s, "hostPath")), &["spec: Required value: must specify a volume type"]);
+        check(
+            |s| drop(crate::path::remove(s, "hostPath")),
+            &["spec: Required value: must specify a volume type"],
+        );
         check(
             |s| s["nfs"] = json!({"server": "s", "path": "/"}),
             &["spec.nfs: Forbidden: may not specify more than 1 volume type"],

@@ -3,8 +3,8 @@
 use api_json::Value;
 use api_types::core::{CSIPersistentVolumeSource, PersistentVolumeSpec};
 use api_types::storage::{
-    VolumeAttachment, VolumeAttachmentSource as Source, VolumeAttachmentSpec as Spec, VolumeAttachmentStatus as Status,
-    VolumeError,
+    VolumeAttachment, VolumeAttachmentSource as Source, VolumeAttachmentSpec as Spec,
+    VolumeAttachmentStatus as Status, VolumeError,
 };
 use api_types::{View, typed};
 
@@ -26,11 +26,17 @@ pub static VOLUME_ATTACHMENT: Kind = Kind {
     schema: "io.k8s.api.storage.v1.VolumeAttachment",
     subresources: &[status("VolumeAttachment")],
     strategy: Strategy {
-        prepare_create: |object| VolumeAttachment::of_mut(object).set_status(typed!(Status { attached: false })),
+        prepare_create: |object| {
+            VolumeAttachment::of_mut(object).set_status(typed!(Status { attached: false }))
+        },
         validate: |attachment| findings_at(attachment, VolumeAttachment::SPEC, validate),
         validate_update: |new, old| {
             findings_of::<VolumeAttachment>(new, |attachment, findings| {
-                attachment.immutable_unshown(VolumeAttachment::SPEC, VolumeAttachment::of(old), findings)
+                attachment.immutable_unshown(
+                    VolumeAttachment::SPEC,
+                    VolumeAttachment::of(old),
+                    findings,
+                )
             })
         },
         validate_status: |new, _| findings_at(new, VolumeAttachment::STATUS, validate_status),
@@ -82,12 +88,18 @@ fn validate_inline(volume: Cursor<'_, PersistentVolumeSpec>, findings: &mut Find
 
 fn validate_status(status: Cursor<'_, Status>, findings: &mut Findings) {
     let metadata = status.field(Status::ATTACHMENT_METADATA);
-    if metadata.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() > METADATA_BYTES_MAX {
+    if metadata.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
+        > METADATA_BYTES_MAX
+    {
         findings.too_long(metadata.at, METADATA_BYTES_MAX);
     }
     for error in [status.field(Status::ATTACH_ERROR), status.field(Status::DETACH_ERROR)] {
         error.field(VolumeError::MESSAGE).max_bytes(MESSAGE_BYTES_MAX, findings);
-        error.field(VolumeError::ERROR_CODE).within(0.., "must be between 0 and 2147483647, inclusive", findings);
+        error.field(VolumeError::ERROR_CODE).within(
+            0..,
+            "must be between 0 and 2147483647, inclusive",
+            findings,
+        );
     }
 }
 

@@ -21,7 +21,11 @@ pub static VOLUME_ATTRIBUTES_CLASS: Kind = Kind {
         validate: |object| {
             findings_of::<Class>(object, |class, findings| {
                 let parameters = class.field(Class::PARAMETERS);
-                validate_driver_and_parameters(class.field(Class::DRIVER_NAME), parameters, findings);
+                validate_driver_and_parameters(
+                    class.field(Class::DRIVER_NAME),
+                    parameters,
+                    findings,
+                );
                 if parameters.is_empty() {
                     findings.required(parameters.at, "must contain at least one key/value pair");
                 }

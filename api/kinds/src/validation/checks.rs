@@ -20,8 +20,14 @@ pub(crate) fn findings_at<S, T>(
 }
 
 /// Findings about fields of an object that an update may not change.
-pub(crate) fn immutable_fields<S: View, T>(new: &Value, old: &Value, names: &[Field<S, T>]) -> Causes {
-    findings_of::<S>(new, |new, findings| names.iter().for_each(|name| new.immutable(*name, S::of(old), findings)))
+pub(crate) fn immutable_fields<S: View, T>(
+    new: &Value,
+    old: &Value,
+    names: &[Field<S, T>],
+) -> Causes {
+    findings_of::<S>(new, |new, findings| {
+        names.iter().for_each(|name| new.immutable(*name, S::of(old), findings))
+    })
 }
 
 impl<'a, T> Cursor<'a, T> {

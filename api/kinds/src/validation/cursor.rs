@@ -154,7 +154,12 @@ impl<'a, T> Cursor<'a, T> {
 
     /// As [`Cursor::union`], where an empty text counts as given.
     pub(crate) fn union_of_set(&self, members: &[Field<T, Value>], findings: &mut Findings) {
-        union(self.cast(), &mut members.iter().map(|member| member.name()), Value::is_null, findings);
+        union(
+            self.cast(),
+            &mut members.iter().map(|member| member.name()),
+            Value::is_null,
+            findings,
+        );
     }
 }
 
@@ -205,7 +210,12 @@ impl Cursor<'_, i64> {
     }
 
     /// If it is set, it must be in the range.
-    pub(crate) fn within(&self, range: impl RangeBounds<i64>, detail: &str, findings: &mut Findings) {
+    pub(crate) fn within(
+        &self,
+        range: impl RangeBounds<i64>,
+        detail: &str,
+        findings: &mut Findings,
+    ) {
         if self.is_set() && !range.contains(&self.integer()) {
             self.invalid(detail, findings);
         }
@@ -236,7 +246,12 @@ impl<T> Cursor<'_, ListOf<T>> {
     }
 
     /// Checks each item, unless there are more than `max`.
-    pub(crate) fn each(&self, max: usize, findings: &mut Findings, check: &dyn Fn(Cursor<'_, T>, &mut Findings)) {
+    pub(crate) fn each(
+        &self,
+        max: usize,
+        findings: &mut Findings,
+        check: &dyn Fn(Cursor<'_, T>, &mut Findings),
+    ) {
         if self.max_items(max, findings) {
             for item in self.items() {
                 check(item, findings);
@@ -367,13 +382,18 @@ fn union(
     findings: &mut Findings,
 ) {
     let members: Vec<&str> = members.collect();
-    let given: Vec<&str> = members.iter().copied().filter(|member| !is_absent(&parent.value[*member])).collect();
+    let given: Vec<&str> =
+        members.iter().copied().filter(|member| !is_absent(&parent.value[*member])).collect();
     let (shown, how_many) = match given.len() {
         1 => return,
         0 => (String::new(), "one"),
         _ => (format!("{{{}}}", given.join(", ")), "exactly one"),
     };
-    findings.invalid(parent.at, shown.as_str(), &format!("must specify {how_many} of: `{}`", members.join("`, `")));
+    findings.invalid(
+        parent.at,
+        shown.as_str(),
+        &format!("must specify {how_many} of: `{}`", members.join("`, `")),
+    );
 }
 
 fn max_items(list: Untyped<'_>, max: usize, findings: &mut Findings) -> bool {

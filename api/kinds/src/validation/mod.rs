@@ -19,7 +19,10 @@ use crate::{Causes, names};
 const DRIVER_NAME_BYTES_MAX: usize = 63;
 
 /// The findings of a check about an object of the type `T`.
-pub(crate) fn findings_of<T>(object: &Value, check: impl FnOnce(Cursor<'_, T>, &mut Findings)) -> Causes {
+pub(crate) fn findings_of<T>(
+    object: &Value,
+    check: impl FnOnce(Cursor<'_, T>, &mut Findings),
+) -> Causes {
     let mut findings = Findings::default();
     check(Cursor::root(object), &mut findings);
     findings.done()

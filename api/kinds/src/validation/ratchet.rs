@@ -39,8 +39,9 @@ pub fn new_causes(new: &Value, old: &Value, check: &mut dyn FnMut(&Value) -> Cau
 fn differs_only_in_metadata(new: &Value, old: &Value) -> bool {
     let content = |object: &Value| {
         let mut fields = object.as_object().cloned().unwrap_or_default();
-        fields
-            .retain(|name, _| ![PartialObjectMetadata::METADATA.name(), "kind", "apiVersion"].contains(&name.as_str()));
+        fields.retain(|name, _| {
+            ![PartialObjectMetadata::METADATA.name(), "kind", "apiVersion"].contains(&name.as_str())
+        });
         fields
     };
     content(new) == content(old)
@@ -57,7 +58,9 @@ fn fault<'a>(cause: &Cause, object: &'a Value) -> (String, String, Cow<'a, str>)
         };
         rest = after.strip_prefix('.').unwrap_or(after);
         match step.parse::<usize>().ok().filter(|_| !value.is_object()) {
-            Some(index) => value = value.as_array().and_then(|items| items.get(index)).unwrap_or_default(),
+            Some(index) => {
+                value = value.as_array().and_then(|items| items.get(index)).unwrap_or_default()
+            }
             None => {
                 value = value.get(step).unwrap_or_default();
                 place.extend([step, "."]);
@@ -65,8 +68,8 @@ fn fault<'a>(cause: &Cause, object: &'a Value) -> (String, String, Cow<'a, str>)
         }
     }
     // A finding about one entry of a map, or one rule of a struct, has the path of the whole. The rest of the whole may change.
-    let is_whole =
-        (value.is_object() || value.is_array()) && !matches!(cause.reason, Reason::TooLong | Reason::TooMany);
+    let is_whole = (value.is_object() || value.is_array())
+        && !matches!(cause.reason, Reason::TooLong | Reason::TooMany);
     let shown = if is_whole { Some("") } else { value.as_str() };
     (cause.message.clone(), place, shown.map_or_else(|| value.to_string().into(), Cow::Borrowed))
 }
@@ -80,7 +83,10 @@ mod tests {
     use crate::rbac::ROLE;
 
     fn fields(check: fn(&Value) -> Causes, new: &Value, old: &Value) -> Vec<String> {
-        new_causes(new, old, &mut |object| check(object)).into_iter().map(|cause| cause.field).collect()
+        new_causes(new, old, &mut |object| check(object))
+            .into_iter()
+            .map(|cause| cause.field)
+            .collect()
     }
 
     #[test]
@@ -95,21 +101,28 @@ mod tests {
             (json!([bad, bad]), &["rules[1].verbs"]),
             (json!([{"resources": ["pods"]}]), &["rules[0].apiGroups"]),
         ] {
-            assert_eq!(fields(ROLE.strategy.validate, &json!({"rules": rules}), &old), expected, "{rules}");
+            assert_eq!(
+                fields(ROLE.strategy.validate, &json!({"rules": rules}), &old),
+                expected,
+                "{rules}"
+            );
         }
     }
 
     #[test]
     fn a_faulty_value_that_no_message_shows_may_not_change() {
-        let secret = |text: &str| json!({"type": "kubernetes.io/dockercfg", "data": {".dockercfg": text}});
+        let secret =
+            |text: &str| json!({"type": "kubernetes.io/dockercfg", "data": {".dockercfg": text}});
         assert_eq!(fields(SECRET.strategy.validate, &secret("eA=="), &secret("eA==")), [""; 0]);
-        assert_eq!(fields(SECRET.strategy.validate, &secret("eQ=="), &secret("eA==")), ["data[.dockercfg]"]);
+        assert_eq!(
+            fields(SECRET.strategy.validate, &secret("eQ=="), &secret("eA==")),
+            ["data[.dockercfg]"]
+        );
     }
 
     #[test]
     fn stored_faults_beyond_the_limit_hide_no_new_one() {
-        let role =
-            |count: usize, name: &str| json!({"metadata": {"labels": {"a": name}}, "rules": vec![json!({}); count]});
+        let role = |count: usize, name: &str| json!({"metadata": {"labels": {"a": name}}, "rules": vec![json!({}); count]});
         assert_eq!(fields(ROLE.strategy.validate, &role(500, "b"), &role(500, "a")), [""; 0]);
         assert_eq!(fields(ROLE.strategy.validate, &role(501, "a"), &role(500, "a")).len(), 1000);
     }

@@ -16,7 +16,12 @@ use crate::{Api, Identity, custom};
 const BODY_BYTES_MAX: u64 = 64 << 10;
 
 /// Returns `None` for a request that must pass the read barrier. Call it before anything is looked up for the request.
-pub(super) fn begin(api: &Api, path: &str, attributes: Attributes<'_>, request: &Request) -> Option<FirstAttempt> {
+pub(super) fn begin(
+    api: &Api,
+    path: &str,
+    attributes: Attributes<'_>,
+    request: &Request,
+) -> Option<FirstAttempt> {
     // A member that may be cut off proposes nothing, so that its clients know that nothing was written.
     let is_possible = is_suitable(attributes, request)
         && !api.config.admission_settings.has_side_effects()
@@ -29,12 +34,15 @@ pub(super) fn begin(api: &Api, path: &str, attributes: Attributes<'_>, request: 
     let snapshot = api.store.snapshot();
     let (kind, versions) = match resource.kind() {
         // Services and Nodes have commands without a premise, and kinds without watches are not stored.
-        Some(kind) if kind.is(&SERVICE) || !kind.namespaced() || !kind.verbs.contains(&"watch") => return None,
+        Some(kind) if kind.is(&SERVICE) || !kind.namespaced() || !kind.verbs.contains(&"watch") => {
+            return None;
+        }
         Some(kind) => (kind, Vec::new()),
         None => {
-            let version =
-                custom::by_resource(&snapshot, &resource).filter(|found| found.resource().webhook().is_none())?;
-            let definition = CUSTOM_RESOURCE_DEFINITION.key("", &format!("{}.{}", resource.plural, resource.group));
+            let version = custom::by_resource(&snapshot, &resource)
+                .filter(|found| found.resource().webhook().is_none())?;
+            let definition = CUSTOM_RESOURCE_DEFINITION
+                .key("", &format!("{}.{}", resource.plural, resource.group));
             (version.kind(), vec![(definition.into(), version.resource().revision())])
         }
     };
@@ -42,8 +50,10 @@ pub(super) fn begin(api: &Api, path: &str, attributes: Attributes<'_>, request: 
 }
 
 fn is_suitable(attributes: Attributes<'_>, request: &Request) -> bool {
-    matches!((attributes.verb, attributes.subresource), ("create" | "delete", "") | ("update" | "patch", "" | "status"))
-        && request.extensions().get::<Identity>().is_none_or(is_tenant)
+    matches!(
+        (attributes.verb, attributes.subresource),
+        ("create" | "delete", "") | ("update" | "patch", "" | "status")
+    ) && request.extensions().get::<Identity>().is_none_or(is_tenant)
         && request.body().size_hint().upper().is_some_and(|bytes| bytes <= BODY_BYTES_MAX)
         && !query_of(request).contains("dryRun")
         && !request.headers().contains_key(&request_id::HEADER)

@@ -11,18 +11,29 @@ pub(crate) fn parse<T: DeserializeOwned>(
     (group, kind): (&str, &str),
     validate: impl FnOnce(&T) -> Result<(), String>,
 ) -> Result<T, String> {
-    read(bytes, |file| of_kind(file, &[(group, kind)]).and_then(|read| validate(&read).map(|()| read)))
+    read(bytes, |file| {
+        of_kind(file, &[(group, kind)]).and_then(|read| validate(&read).map(|()| read))
+    })
 }
 
 /// Hands the document of a file to `build`, and puts the line in front of a fault that begins with the path of a field.
-pub(crate) fn read<T>(bytes: &[u8], build: impl FnOnce(Value) -> Result<T, String>) -> Result<T, String> {
+pub(crate) fn read<T>(
+    bytes: &[u8],
+    build: impl FnOnce(Value) -> Result<T, String>,
+) -> Result<T, String> {
     let file = api_schema::parse::yaml(bytes).map_err(|error| error.to_string())?.value;
     build(file).map_err(|fault| with_line(bytes, &fault))
 }
 
 /// The settings in a document of one of these API groups and kinds. Without any, the document needs no kind.
-pub(crate) fn of_kind<T: DeserializeOwned>(mut document: Value, kinds: &[(&str, &str)]) -> Result<T, String> {
-    let named = (text(&document, "apiVersion").split('/').next().unwrap_or_default(), text(&document, "kind"));
+pub(crate) fn of_kind<T: DeserializeOwned>(
+    mut document: Value,
+    kinds: &[(&str, &str)],
+) -> Result<T, String> {
+    let named = (
+        text(&document, "apiVersion").split('/').next().unwrap_or_default(),
+        text(&document, "kind"),
+    );
     if let Some((group, kind)) = kinds.first().filter(|_| !kinds.contains(&named)) {
         return Err(format!("kind: expected {kind} of the API group {group}"));
     }
@@ -50,15 +61,20 @@ mod tests {
     use crate::audit::policy::AuditPolicy;
     use crate::authentication::oidc::configuration::AuthenticationConfiguration;
 
-    const POLICY: &str = "\u{feff}apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages:\nrules:\n- level: None\n";
+    const POLICY: &str =
+        "\u{feff}apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages:\nrules:\n- level: None\n";
     const ISSUER: &str = "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\njwt:\n\
         - issuer: {url: 'https://issuer.test', audiences: [a], discoveryURL: '', certificateAuthority: ''}\n  \
         claimMappings:\n    username: {claim: sub, prefix: '', expression: ''}\n";
 
     #[test]
     fn empty_values_are_not_set() {
-        format!("{POLICY}  resources:\n  - group:\n    resources: [secrets]\n").parse::<AuditPolicy>().unwrap();
-        let file = format!("{ISSUER}    groups: {{claim: '', prefix: ''}}\n    uid:\n  claimValidationRules: null\n");
+        format!("{POLICY}  resources:\n  - group:\n    resources: [secrets]\n")
+            .parse::<AuditPolicy>()
+            .unwrap();
+        let file = format!(
+            "{ISSUER}    groups: {{claim: '', prefix: ''}}\n    uid:\n  claimValidationRules: null\n"
+        );
         assert_eq!(file.parse::<AuthenticationConfiguration>().err(), None);
     }
 
@@ -68,13 +84,21 @@ mod tests {
             ("- level: metadata", "line 6: rules[1].level: unknown variant"),
             ("  verb: [get]", "line 6: rules[0].verb: unknown field"),
             ("  users: jane", "line 6: rules[0].users: invalid type"),
-            ("  resources:\n  - {}\n  - group: apps/v1", "line 8: rules[0].resources[1].group: Invalid value"),
+            (
+                "  resources:\n  - {}\n  - group: apps/v1",
+                "line 8: rules[0].resources[1].group: Invalid value",
+            ),
             ("- level:", "line 6: rules[1].level: Required value"),
         ] {
             let error = format!("{POLICY}{rest}").parse::<AuditPolicy>().unwrap_err();
             assert!(error.starts_with(expected), "{error}");
         }
-        let error = format!("{ISSUER}    uid: {{expression: '1 +'}}").parse::<AuthenticationConfiguration>().err();
-        assert!(error.as_ref().unwrap().starts_with("line 7: jwt[0].claimMappings.uid.expression: "), "{error:?}");
+        let error = format!("{ISSUER}    uid: {{expression: '1 +'}}")
+            .parse::<AuthenticationConfiguration>()
+            .err();
+        assert!(
+            error.as_ref().unwrap().starts_with("line 7: jwt[0].claimMappings.uid.expression: "),
+            "{error:?}"
+        );
     }
 }

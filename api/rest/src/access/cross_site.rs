@@ -36,12 +36,19 @@ fn is_forged(request: &Request) -> bool {
     if !headers.contains_key(ORIGIN) {
         return false;
     }
-    let origin = text(headers, ORIGIN).parse::<Uri>().ok().filter(|origin| origin.scheme().is_some());
+    let origin =
+        text(headers, ORIGIN).parse::<Uri>().ok().filter(|origin| origin.scheme().is_some());
     let Some(origin) = origin.as_ref().and_then(Uri::authority) else { return true };
-    let own =
-        [text(headers, HOST), text(headers, FORWARDED_HOST), request.uri().authority().map_or("", Authority::as_str)];
-    let without_default_port = |authority: &str| authority.trim_end_matches(":443").to_ascii_lowercase();
-    let is_own = own.into_iter().any(|own| without_default_port(own) == without_default_port(origin.as_str()));
+    let own = [
+        text(headers, HOST),
+        text(headers, FORWARDED_HOST),
+        request.uri().authority().map_or("", Authority::as_str),
+    ];
+    let without_default_port =
+        |authority: &str| authority.trim_end_matches(":443").to_ascii_lowercase();
+    let is_own = own
+        .into_iter()
+        .any(|own| without_default_port(own) == without_default_port(origin.as_str()));
     // WebSocket libraries demand an origin, and programs such as Kubernetes' own tests make up `http://localhost`.
     let is_program = is_upgrade
         && !text(headers, USER_AGENT).starts_with("Mozilla/")
@@ -68,7 +75,11 @@ mod tests {
             ("POST", "origin: ", true),
             ("POST", "origin: http://localhost", true),
             ("GET", "upgrade: SPDY/3.1", false),
-            ("GET", "upgrade: websocket|origin: https://api.example:6443|user-agent: Mozilla/5.0", false),
+            (
+                "GET",
+                "upgrade: websocket|origin: https://api.example:6443|user-agent: Mozilla/5.0",
+                false,
+            ),
             ("GET", "upgrade: websocket|origin: https://other.example", true),
             ("GET", "upgrade: websocket|origin: null|user-agent: Mozilla/5.0", true),
             ("GET", "upgrade: websocket|origin: http://localhost|user-agent: Mozilla/5.0", true),
@@ -77,7 +88,11 @@ mod tests {
             let request = Request::builder().method(method).header(HOST, "api.example:6443");
             let pairs = headers.split('|').filter_map(|header| header.split_once(": "));
             let request = pairs.fold(request, |request, (name, value)| request.header(name, value));
-            assert_eq!(is_forged(&request.body(axum::body::Body::empty()).unwrap()), expected, "{method} {headers}");
+            assert_eq!(
+                is_forged(&request.body(axum::body::Body::empty()).unwrap()),
+                expected,
+                "{method} {headers}"
+            );
         }
     }
 }

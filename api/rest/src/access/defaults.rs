@@ -28,7 +28,8 @@ pub(crate) async fn keep_flow_control(api: &Api, caller: &Caller) -> Result<(), 
         return Ok(());
     }
     let objects = [flow_control::priority_levels(), flow_control::flow_schemas()].concat();
-    reconcile_all(api, caller, "flowcontrol.apiserver.k8s.io/v1", objects, flow_control::reconciled).await
+    reconcile_all(api, caller, "flowcontrol.apiserver.k8s.io/v1", objects, flow_control::reconciled)
+        .await
 }
 
 /// Reconciles the default roles and bindings.
@@ -36,10 +37,20 @@ pub(crate) async fn ensure_policy(api: &Api, caller: &Caller) -> Result<(), Stat
     if !api.config.access.stores_defaults {
         return Ok(());
     }
-    let is_last = |object: &Value| object["kind"] == CLUSTER_ROLE.kind && object["metadata"]["name"] == LAST_DEFAULT;
-    let (last, others): (Vec<Value>, Vec<Value>) = default_policy::objects().into_iter().partition(is_last);
+    let is_last = |object: &Value| {
+        object["kind"] == CLUSTER_ROLE.kind && object["metadata"]["name"] == LAST_DEFAULT
+    };
+    let (last, others): (Vec<Value>, Vec<Value>) =
+        default_policy::objects().into_iter().partition(is_last);
     for objects in [others, last] {
-        reconcile_all(api, caller, &CLUSTER_ROLE.api_version(), objects, default_policy::reconciled).await?;
+        reconcile_all(
+            api,
+            caller,
+            &CLUSTER_ROLE.api_version(),
+            objects,
+            default_policy::reconciled,
+        )
+        .await?;
     }
     Ok(())
 }
@@ -69,7 +80,8 @@ async fn reconcile(
     default: Value,
     reconciled: Reconciled,
 ) -> Result<(), Status> {
-    let [namespace, name] = ["namespace", "name"].map(|field| text(&default["metadata"], field).to_owned());
+    let [namespace, name] =
+        ["namespace", "name"].map(|field| text(&default["metadata"], field).to_owned());
     let verb = match api.store.snapshot().get(kind.key(&namespace, &name).as_bytes()) {
         Some(entry) => reconciled(&codec::decode(kind, entry)?, &default).map(Verb::Update),
         None => Some(Verb::Create(default)),
@@ -79,7 +91,12 @@ async fn reconcile(
     match Box::pin(api.call(caller, &address, verb)).await {
         // A user's webhook or policy must not keep the controllers from starting.
         Err(status) if status.write.is_none() && status.code <= 500 => {
-            tracing::warn!(kind = kind.kind, name = address.name, why = status.message, "a default object was refused");
+            tracing::warn!(
+                kind = kind.kind,
+                name = address.name,
+                why = status.message,
+                "a default object was refused"
+            );
             Ok(())
         }
         other => other.map(drop),

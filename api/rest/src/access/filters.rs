@@ -48,7 +48,8 @@ pub(crate) async fn apply<F: Future<Output = Result<Response, Status>>>(
     let (attributes, mut barrier) = (info.attributes(), barrier(api, &info, query_of(&request)));
     barrier.first_attempt = attempt_scope::begin(api, path, attributes, &request);
     let sender = authentication::authenticate(api, &mut request, &mut barrier).await;
-    let sender = sender.and_then(|sender| sender.map_or_else(|| anonymous(api, path, attributes), Ok));
+    let sender =
+        sender.and_then(|sender| sender.map_or_else(|| anonymous(api, path, attributes), Ok));
     api.metrics.access.authentication(sender.is_ok());
     let record = Record::begin(api, sender.as_ref().ok(), attributes, &request);
     let annotations = record.as_ref().map(|record| record.annotations.clone());
@@ -78,8 +79,13 @@ impl Filters<'_> {
         mut request: Request,
         route: impl Fn(Identity, Request) -> F,
     ) -> Result<Response, Status> {
-        let impersonated =
-            authentication::impersonate(self.api, &sender, request.headers_mut(), &mut self.barrier).await?;
+        let impersonated = authentication::impersonate(
+            self.api,
+            &sender,
+            request.headers_mut(),
+            &mut self.barrier,
+        )
+        .await?;
         if let (Some(record), Some(identity)) = (&mut self.record, &impersonated) {
             record.set_impersonated(identity);
         }
@@ -122,7 +128,8 @@ impl Filters<'_> {
                 let body = RequestBody::read_bytes(body).await?;
                 let mut first = Request::from_parts(head.clone(), body.clone().into());
                 first.extensions_mut().insert(attempt.clone());
-                let annotations = self.record.as_ref().map(|record| record.annotations.lock().clone());
+                let annotations =
+                    self.record.as_ref().map(|record| record.annotations.lock().clone());
                 if let Some(record) = &mut self.record {
                     annotate_decision(&decision);
                     first = Box::pin(record.read_request(first)).await?;
@@ -151,7 +158,10 @@ impl Filters<'_> {
         }
         // What a node may write without a barrier are its heartbeats and reports, which must not wait.
         if self.attributes.is_write() && identity.node().is_none() {
-            self.barrier.before_admitting(self.api).await.map_err(|error| Status::from_read_error(&error, None))?;
+            self.barrier
+                .before_admitting(self.api)
+                .await
+                .map_err(|error| Status::from_read_error(&error, None))?;
         }
         if self.barrier.is_passed() {
             request.extensions_mut().insert(Confirmed);
@@ -159,7 +169,9 @@ impl Filters<'_> {
         if let Some(record) = &mut self.record {
             request = Box::pin(record.read_request(request)).await?;
         }
-        if self.attributes.verb != "watch" || authorization::is_always_allowed(self.api, &identity, self.attributes) {
+        if self.attributes.verb != "watch"
+            || authorization::is_always_allowed(self.api, &identity, self.attributes)
+        {
             return route(identity, request).await;
         }
         let (path, query) = (self.path.to_owned(), query_of(&request).to_owned());
@@ -173,8 +185,13 @@ impl Filters<'_> {
         if !attempt_scope::is_tenant(identity) {
             return None;
         }
-        let decision =
-            authorization::chain::authorize(self.api, identity, self.attributes, self.barrier.deadline).await;
+        let decision = authorization::chain::authorize(
+            self.api,
+            identity,
+            self.attributes,
+            self.barrier.deadline,
+        )
+        .await;
         decision.allowed.then_some(decision)
     }
 }
@@ -208,8 +225,10 @@ fn barrier(api: &Api, info: &RequestInfo<'_>, query: &str) -> ReadBarrier {
         true if info.accepts_stale => Freshness::Recent,
         true => Freshness::Linearizable,
     };
-    let asked =
-        query.split('&').find(|pair| pair.starts_with("timeout=")).and_then(|pair| Query::parse(pair).ok()?.timeout);
+    let asked = query
+        .split('&')
+        .find(|pair| pair.starts_with("timeout="))
+        .and_then(|pair| Query::parse(pair).ok()?.timeout);
     let limit = api.config.request_timeout;
     ReadBarrier::new(freshness, Instant::now() + asked.map_or(limit, |asked| asked.min(limit)))
 }
@@ -218,7 +237,8 @@ fn barrier(api: &Api, info: &RequestInfo<'_>, query: &str) -> ReadBarrier {
 /// so it cannot make a member ask the quorum or a webhook for anything else.
 fn anonymous(api: &Api, path: &str, attributes: Attributes<'_>) -> Result<Identity, Status> {
     let identity = Identity::anonymous();
-    let is_admitted = api.config.access.anonymous && api.config.access.authentication.current().admits_anonymous(path);
+    let is_admitted = api.config.access.anonymous
+        && api.config.access.authentication.current().admits_anonymous(path);
     if is_admitted && authorization::allowed(api, &identity, attributes) {
         Ok(identity)
     } else {
@@ -240,7 +260,11 @@ async fn authorize(
     }
     api.metrics.access.authorization(decision.allowed);
     annotate_decision(&decision);
-    if decision.allowed { Ok(()) } else { Err(authorization::forbidden(identity, asked, &decision.reason)) }
+    if decision.allowed {
+        Ok(())
+    } else {
+        Err(authorization::forbidden(identity, asked, &decision.reason))
+    }
 }
 
 fn annotate_decision(decision: &Decision) {

@@ -75,7 +75,11 @@ impl FirstAttempt {
     }
 
     /// Takes note of a token that is valid by these objects.
-    pub(crate) fn rest_on_token<'a>(&mut self, token: &str, objects: impl Iterator<Item = &'a Entry>) {
+    pub(crate) fn rest_on_token<'a>(
+        &mut self,
+        token: &str,
+        objects: impl Iterator<Item = &'a Entry>,
+    ) {
         let others = objects.filter(|entry| !raft_state::is_policy(&entry.key));
         self.versions.extend(others.map(|entry| (entry.key_bytes(), entry.mod_revision)));
         self.token = Some(token.to_owned());
@@ -124,7 +128,9 @@ impl FirstAttempt {
         *self.state.lock() = State::Proposed;
         let result = commit(Command::Premised(self.premise(), Box::new(command))).await;
         match result {
-            Err(WriteError::Refused(Refusal::FALSE_PREMISE)) => return Err(WriteError::Final(self.give_up())),
+            Err(WriteError::Refused(Refusal::FALSE_PREMISE)) => {
+                return Err(WriteError::Final(self.give_up()));
+            }
             Ok(_) | Err(WriteError::Refused(_)) => *self.state.lock() = State::Confirmed,
             Err(_) => {}
         }

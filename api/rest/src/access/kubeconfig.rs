@@ -28,7 +28,14 @@ impl Webhook {
     /// admission webhook by default.
     pub fn new(url: &str) -> Self {
         let (credentials, timeout) = (Arc::new(Credentials::NONE), Duration::from_secs(10));
-        Self { url: url.to_owned(), trust: Trust::System, server_name: None, credentials, proxy: None, timeout }
+        Self {
+            url: url.to_owned(),
+            trust: Trust::System,
+            server_name: None,
+            credentials,
+            proxy: None,
+            timeout,
+        }
     }
 }
 
@@ -55,10 +62,14 @@ pub struct WebhookUsers {
 impl WebhookUsers {
     /// The user for `host:port`: by that name, then by wildcards, then both again without the port 443.
     pub(crate) fn for_server(&self, authority: &str) -> Option<&Arc<dyn CredentialSource>> {
-        let names = [Some(authority), authority.strip_suffix(":443")].into_iter().flatten().flat_map(|name| {
-            let wildcards = name.match_indices('.').map(move |(dot, _)| format!("*{}", &name[dot..]));
-            std::iter::once(name.to_owned()).chain(wildcards)
-        });
+        let names = [Some(authority), authority.strip_suffix(":443")]
+            .into_iter()
+            .flatten()
+            .flat_map(|name| {
+                let wildcards =
+                    name.match_indices('.').map(move |(dot, _)| format!("*{}", &name[dot..]));
+                std::iter::once(name.to_owned()).chain(wildcards)
+            });
         names.chain(["*".to_owned(), self.current.clone()]).find_map(|name| self.by_name.get(&name))
     }
 }
@@ -82,7 +93,9 @@ mod tests {
     #[test]
     fn the_most_specific_user_is_shown() {
         let names = ["a.ns.svc:8443", "*.ns.svc:443", "b.ns.svc", "*.svc", "fallback"];
-        let by_name = names.map(|name| (name.to_owned(), Arc::new(Credentials::NONE) as Arc<dyn CredentialSource>));
+        let by_name = names.map(|name| {
+            (name.to_owned(), Arc::new(Credentials::NONE) as Arc<dyn CredentialSource>)
+        });
         let users = WebhookUsers { by_name: by_name.into(), current: "fallback".to_owned() };
         for (authority, expected) in [
             ("a.ns.svc:8443", "a.ns.svc:8443"),
@@ -90,7 +103,10 @@ mod tests {
             ("b.other.svc:443", "*.svc"),
             ("b.ns.svc:8443", "fallback"),
         ] {
-            assert!(Arc::ptr_eq(users.for_server(authority).unwrap(), &users.by_name[expected]), "{authority}");
+            assert!(
+                Arc::ptr_eq(users.for_server(authority).unwrap(), &users.by_name[expected]),
+                "{authority}"
+            );
         }
     }
 }

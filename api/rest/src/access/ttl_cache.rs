@@ -52,7 +52,10 @@ mod tests {
         let (cache, ttl, last) = (TtlCache::default(), Duration::from_secs(1), 2 * GENERATION_MAX);
         let key = |number: usize| fingerprint(&number.to_le_bytes());
         (0..=last).for_each(|number| cache.insert(key(number), number, ttl));
-        assert_eq!([0, last - 1, last].map(|number| cache.get(&key(number))), [None, Some(last - 1), Some(last)]);
+        assert_eq!(
+            [0, last - 1, last].map(|number| cache.get(&key(number))),
+            [None, Some(last - 1), Some(last)]
+        );
         tokio::time::advance(ttl).await;
         assert_eq!(cache.get(&key(last)), None);
     }

@@ -16,9 +16,12 @@ const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis
 
 /// Posts JSON, again after a failure that may pass.
 pub(crate) async fn post(api: &Api, webhook: &Webhook, body: &[u8]) -> Result<Bytes, DialError> {
-    let endpoint = Endpoint::from_url(&webhook.url)?.with_clean_path().with_trust(webhook.trust.clone());
-    let endpoint = endpoint.with_credentials(webhook.credentials.clone()).with_proxy(webhook.proxy.clone());
-    let endpoint = webhook.server_name.as_deref().into_iter().fold(endpoint, Endpoint::with_server_name);
+    let endpoint =
+        Endpoint::from_url(&webhook.url)?.with_clean_path().with_trust(webhook.trust.clone());
+    let endpoint =
+        endpoint.with_credentials(webhook.credentials.clone()).with_proxy(webhook.proxy.clone());
+    let endpoint =
+        webhook.server_name.as_deref().into_iter().fold(endpoint, Endpoint::with_server_name);
     let mut pauses = PAUSES.into_iter();
     loop {
         match (endpoint.post_json(api, body.to_vec(), webhook.timeout).await, pauses.next()) {
@@ -30,7 +33,9 @@ pub(crate) async fn post(api: &Api, webhook: &Webhook, body: &[u8]) -> Result<By
 
 fn may_pass(error: &DialError) -> bool {
     match error {
-        DialError::Status(code) => code.is_server_error() || *code == http::StatusCode::TOO_MANY_REQUESTS,
+        DialError::Status(code) => {
+            code.is_server_error() || *code == http::StatusCode::TOO_MANY_REQUESTS
+        }
         other => matches!(other, DialError::Transport(_)),
     }
 }
@@ -50,8 +55,15 @@ pub(crate) async fn review(
     }
     let deadline = deadline.min(Instant::now() + asked.webhook.timeout);
     let answer = tokio::time::timeout_at(deadline.into(), post(api, &asked.webhook, &body)).await;
-    let answer = api_json::from_slice::<Value>(&answer.map_err(|_| DialError::Timeout)??).unwrap_or_default();
-    let status = answer.get("status").ok_or_else(|| DialError::Transport("the answer is no review".to_owned()))?;
-    cache.insert(key, status.clone(), if status[verdict] == true { asked.granted_ttl } else { asked.refused_ttl });
+    let answer = api_json::from_slice::<Value>(&answer.map_err(|_| DialError::Timeout)??)
+        .unwrap_or_default();
+    let status = answer
+        .get("status")
+        .ok_or_else(|| DialError::Transport("the answer is no review".to_owned()))?;
+    cache.insert(
+        key,
+        status.clone(),
+        if status[verdict] == true { asked.granted_ttl } else { asked.refused_ttl },
+    );
     Ok(status.clone())
 }

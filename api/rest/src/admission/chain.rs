@@ -33,8 +33,14 @@ pub(super) async fn validate(
 }
 
 /// Findings about the `adminAccess` of a claim or its template.
-pub(super) async fn check_admin_access(api: &Api, request: &Request<'_>, object: &Value) -> Result<Causes, Status> {
-    let check = |snapshot| run_on(api, snapshot, request, &mut |review| validate_admin_access(review, object)).0;
+pub(super) async fn check_admin_access(
+    api: &Api,
+    request: &Request<'_>,
+    object: &Value,
+) -> Result<Causes, Status> {
+    let check = |snapshot| {
+        run_on(api, snapshot, request, &mut |review| validate_admin_access(review, object)).0
+    };
     let mut verdict = check(api.store.snapshot());
     if verdict.is_err() {
         verdict = check(current_snapshot(api, request).await?);
@@ -101,10 +107,13 @@ pub(super) async fn current_snapshot(api: &Api, request: &Request<'_>) -> Result
 }
 
 async fn is_granted(api: &Api, request: &Request<'_>, permission: &Permission) -> bool {
-    let (context, Permission { verb, resource, namespace, names, .. }) = (request.context, permission);
+    let (context, Permission { verb, resource, namespace, names, .. }) =
+        (request.context, permission);
     for name in names {
-        let attributes =
-            Attributes { plural: resource, ..Attributes::of_kind(verb, context.kind, "", namespace, name) };
+        let attributes = Attributes {
+            plural: resource,
+            ..Attributes::of_kind(verb, context.kind, "", namespace, name)
+        };
         if authorize(api, &context.identity, attributes, context.deadline).await.allowed {
             return true;
         }
@@ -130,8 +139,18 @@ impl Cluster for StoredObjects<'_> {
         self.0.get(self.key(kind, namespace, name).as_bytes()).map(|entry| decoder(kind)(entry))
     }
 
-    fn list(&self, kind: &Kind, namespace: &str, max: usize) -> Box<dyn ExactSizeIterator<Item = Value>> {
-        let entries: Vec<_> = self.0.range(self.key(kind, namespace, "").as_bytes(), None).take(max).cloned().collect();
+    fn list(
+        &self,
+        kind: &Kind,
+        namespace: &str,
+        max: usize,
+    ) -> Box<dyn ExactSizeIterator<Item = Value>> {
+        let entries: Vec<_> = self
+            .0
+            .range(self.key(kind, namespace, "").as_bytes(), None)
+            .take(max)
+            .cloned()
+            .collect();
         let decode = decoder(kind);
         Box::new(entries.into_iter().map(move |entry| decode(&entry)))
     }
@@ -139,5 +158,9 @@ impl Cluster for StoredObjects<'_> {
 
 /// Pods are too many, and looked up too rarely, to be kept in decoded form.
 fn decoder(kind: &Kind) -> fn(&Entry) -> Value {
-    if kind.is(&POD) { |entry| codec::decode(&POD, entry).unwrap_or_default() } else { cached_forms::decoded }
+    if kind.is(&POD) {
+        |entry| codec::decode(&POD, entry).unwrap_or_default()
+    } else {
+        cached_forms::decoded
+    }
 }

@@ -7,7 +7,9 @@ use api_kinds::equality::same;
 use api_kinds::{Cause, Causes, Reason};
 use api_types::View;
 use api_types::core::NodeSelectorOperator;
-use api_types::resource::{AllocatedDeviceStatus, AllocationResult, ResourceClaim, ResourceClaimStatus};
+use api_types::resource::{
+    AllocatedDeviceStatus, AllocationResult, ResourceClaim, ResourceClaimStatus,
+};
 
 use super::request::Request;
 use crate::authorization::Attributes;
@@ -17,9 +19,14 @@ use crate::{Api, Identity};
 /// Findings about an update of the status. The rights to update and to patch count alike.
 pub(super) async fn check(api: &Api, request: &Request<'_>, claim: &ResourceClaim) -> Causes {
     let (context, new) = (request.context, claim.status());
-    let (old, mut causes) = (ResourceClaim::of(request.old.unwrap_or_default()).status(), Vec::new());
+    let (old, mut causes) =
+        (ResourceClaim::of(request.old.unwrap_or_default()).status(), Vec::new());
     let mut refuse = |field: &str, why: String| {
-        causes.push(Cause { reason: Reason::Forbidden, field: field.to_owned(), message: format!("Forbidden: {why}") });
+        causes.push(Cause {
+            reason: Reason::Forbidden,
+            field: field.to_owned(),
+            message: format!("Forbidden: {why}"),
+        });
     };
     if !same(new.allocation().json(), old.allocation().json())
         || !same(new.reserved_for().json(), old.reserved_for().json())
@@ -29,31 +36,45 @@ pub(super) async fn check(api: &Api, request: &Request<'_>, claim: &ResourceClai
             let needed = "resource=\"resourceclaims/binding\", verb=\"update\"";
             refuse(
                 "status.allocation",
-                format!("changing status.allocation or status.reservedFor requires {needed} permission: {why}"),
+                format!(
+                    "changing status.allocation or status.reservedFor requires {needed} permission: {why}"
+                ),
             );
         }
     }
-    let (verb, others, shown): (_, &[&str], _) = if runs_on_its_node(&context.identity, new.allocation()) {
-        let others = &["associated-node:patch", "arbitrary-node:update", "arbitrary-node:patch"];
-        ("associated-node:update", others, "associated-node:update arbitrary-node:update")
-    } else {
-        ("arbitrary-node:update", &["arbitrary-node:patch"], "arbitrary-node:update")
-    };
+    let (verb, others, shown): (_, &[&str], _) =
+        if runs_on_its_node(&context.identity, new.allocation()) {
+            let others =
+                &["associated-node:patch", "arbitrary-node:update", "arbitrary-node:patch"];
+            ("associated-node:update", others, "associated-node:update arbitrary-node:update")
+        } else {
+            ("arbitrary-node:update", &["arbitrary-node:patch"], "arbitrary-node:update")
+        };
     for driver in changed_drivers(new, old) {
         let reports = Attributes::of_kind(verb, context.kind, "driver", &context.namespace, driver);
         if let Some(why) = refusal(api, request, reports, others).await {
             let needed = format!("resource=\"resourceclaims/driver\", verb=\"[{shown}]\"");
-            refuse("status.devices", format!("changing status.devices requires {needed} permission: {why}"));
+            refuse(
+                "status.devices",
+                format!("changing status.devices requires {needed} permission: {why}"),
+            );
         }
     }
     causes
 }
 
 /// Why the user may not do something, with its own verb or one of `others`.
-async fn refusal(api: &Api, request: &Request<'_>, wanted: Attributes<'_>, others: &[&str]) -> Option<String> {
+async fn refusal(
+    api: &Api,
+    request: &Request<'_>,
+    wanted: Attributes<'_>,
+    others: &[&str],
+) -> Option<String> {
     let (context, mut first_reason) = (request.context, None);
     for verb in [wanted.verb].into_iter().chain(others.iter().copied()) {
-        let decision = authorize(api, &context.identity, Attributes { verb, ..wanted }, context.deadline).await;
+        let decision =
+            authorize(api, &context.identity, Attributes { verb, ..wanted }, context.deadline)
+                .await;
         if decision.allowed {
             return None;
         }
@@ -63,11 +84,24 @@ async fn refusal(api: &Api, request: &Request<'_>, wanted: Attributes<'_>, other
 }
 
 /// The drivers with a report that is added, changed or removed. The reports of a claim without an allocation are dropped.
-fn changed_drivers<'a>(new: &'a ResourceClaimStatus, old: &'a ResourceClaimStatus) -> BTreeSet<&'a str> {
+fn changed_drivers<'a>(
+    new: &'a ResourceClaimStatus,
+    old: &'a ResourceClaimStatus,
+) -> BTreeSet<&'a str> {
     let mut drivers = BTreeSet::new();
-    for (these, those) in [(new, old), (old, new)].into_iter().filter(|_| new.allocation().is_present()) {
-        let is_kept = |report: &&AllocatedDeviceStatus| those.devices().iter().any(|it| same(it.json(), report.json()));
-        drivers.extend(these.devices().iter().filter(|report| !is_kept(report)).map(AllocatedDeviceStatus::driver));
+    for (these, those) in
+        [(new, old), (old, new)].into_iter().filter(|_| new.allocation().is_present())
+    {
+        let is_kept = |report: &&AllocatedDeviceStatus| {
+            those.devices().iter().any(|it| same(it.json(), report.json()))
+        };
+        drivers.extend(
+            these
+                .devices()
+                .iter()
+                .filter(|report| !is_kept(report))
+                .map(AllocatedDeviceStatus::driver),
+        );
     }
     drivers
 }
@@ -75,8 +109,12 @@ fn changed_drivers<'a>(new: &'a ResourceClaimStatus, old: &'a ResourceClaimStatu
 /// Whether the user is a ServiceAccount whose token is bound to the one node that an allocation names.
 fn runs_on_its_node(identity: &Identity, allocation: &AllocationResult) -> bool {
     let [term] = allocation.node_selector().node_selector_terms().as_slice() else { return false };
-    let ([], [field]) = (term.match_expressions().as_slice(), term.match_fields().as_slice()) else { return false };
-    let bound = identity.extra.iter().filter(|(key, _)| key == "authentication.kubernetes.io/node-name");
+    let ([], [field]) = (term.match_expressions().as_slice(), term.match_fields().as_slice())
+    else {
+        return false;
+    };
+    let bound =
+        identity.extra.iter().filter(|(key, _)| key == "authentication.kubernetes.io/node-name");
     identity.user.starts_with("system:serviceaccount:")
         && field.key() == "metadata.name"
         && field.operator() == Some(NodeSelectorOperator::In)

@@ -56,8 +56,9 @@ impl EventRateLimit {
             return Err("limits: must not be empty".to_owned());
         }
         for (index, limit) in self.limits.iter().enumerate() {
-            if let Some((field, _)) =
-                [("qps", limit.qps), ("burst", limit.burst)].into_iter().find(|(_, value)| *value == 0)
+            if let Some((field, _)) = [("qps", limit.qps), ("burst", limit.burst)]
+                .into_iter()
+                .find(|(_, value)| *value == 0)
             {
                 return Err(format!("limits[{index}].{field}: must be positive"));
             }
@@ -66,7 +67,13 @@ impl EventRateLimit {
     }
 
     /// Takes a token of each limit for the write of an Event, also where another limit refuses it. Other kinds pass.
-    pub(super) fn admit(&self, kind: &Kind, user: &str, object: &Value, now_us: i64) -> Result<(), String> {
+    pub(super) fn admit(
+        &self,
+        kind: &Kind,
+        user: &str,
+        object: &Value,
+        now_us: i64,
+    ) -> Result<(), String> {
         if kind.builtin_name() != "Event" {
             return Ok(());
         }
@@ -76,7 +83,8 @@ impl EventRateLimit {
         }
         let reached = self.limits.iter().filter_map(|limit| {
             let key = limit.key(user, Event::of(&event));
-            (!limit.take(&key, now_us)).then(|| format!("limit reached on type {:?} for key {key}", limit.r#type))
+            (!limit.take(&key, now_us))
+                .then(|| format!("limit reached on type {:?} for key {key}", limit.r#type))
         });
         match &reached.collect::<Vec<_>>()[..] {
             [] => Ok(()),
@@ -94,7 +102,13 @@ impl Limit {
             LimitType::Namespace => event.metadata().namespace().to_owned(),
             LimitType::User => user.to_owned(),
             LimitType::SourceAndObject => {
-                let object = [about.kind(), about.namespace(), about.name(), about.uid(), about.api_version()];
+                let object = [
+                    about.kind(),
+                    about.namespace(),
+                    about.name(),
+                    about.uid(),
+                    about.api_version(),
+                ];
                 [source.component(), source.host()].concat() + &object.concat()
             }
         }
@@ -111,7 +125,10 @@ impl Limit {
         if new.len() >= if self.cache_size == 0 { BUCKETS_DEFAULT } else { self.cache_size } {
             *old = std::mem::take(new);
         }
-        new.insert(key, Bucket { tokens: tokens.checked_sub(WRITE).unwrap_or(tokens), at_us: now_us });
+        new.insert(
+            key,
+            Bucket { tokens: tokens.checked_sub(WRITE).unwrap_or(tokens), at_us: now_us },
+        );
         tokens >= WRITE
     }
 }
@@ -128,7 +145,8 @@ mod tests {
         let limits = json!({"limits": [{"type": "User", "qps": 2, "burst": 2}]});
         let limits: EventRateLimit = api_json::from_settings(&limits).unwrap();
         let writes = [("a", 0), ("a", 0), ("a", 0), ("b", 0), ("a", 499), ("a", 500), ("a", 500)];
-        let admitted = writes.map(|(user, ms)| limits.admit(&EVENT, user, &json!({}), ms * 1000).is_ok());
+        let admitted =
+            writes.map(|(user, ms)| limits.admit(&EVENT, user, &json!({}), ms * 1000).is_ok());
         assert_eq!(admitted, [true, true, false, true, false, true, false]);
     }
 }

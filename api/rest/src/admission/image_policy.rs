@@ -57,16 +57,23 @@ pub(super) async fn review(
     object: &mut Value,
 ) -> Result<(), Status> {
     let is_write = matches!(request.operation, Operation::Create | Operation::Update);
-    if !is_write || !request.context.kind.is(&POD) || !matches!(request.subresource, "" | "ephemeralcontainers") {
+    if !is_write
+        || !request.context.kind.is(&POD)
+        || !matches!(request.subresource, "" | "ephemeralcontainers")
+    {
         return Ok(());
     }
     let why = match ask(api, policy, request, Pod::of(object)).await {
         Ok(ImageReviewStatus { allowed, reason, audit_annotations }) => {
-            audit_annotations.iter().for_each(|(key, value)| annotate(&format!("{AUDIT_PREFIX}{key}"), value));
+            audit_annotations
+                .iter()
+                .for_each(|(key, value)| annotate(&format!("{AUDIT_PREFIX}{key}"), value));
             match reason.as_str() {
                 _ if allowed => return Ok(()),
                 "" => "one or more images rejected by webhook backend".to_owned(),
-                reason => format!("image policy webhook backend denied one or more images: {reason}"),
+                reason => {
+                    format!("image policy webhook backend denied one or more images: {reason}")
+                }
             }
         }
         Err(error) if policy.default_allow => {
@@ -80,21 +87,37 @@ pub(super) async fn review(
     Err(Status::forbidden(&POD, request.name, &why))
 }
 
-async fn ask(api: &Api, policy: &ImagePolicy, request: &Request<'_>, pod: &Pod) -> Result<ImageReviewStatus, String> {
+async fn ask(
+    api: &Api,
+    policy: &ImagePolicy,
+    request: &Request<'_>,
+    pod: &Pod,
+) -> Result<ImageReviewStatus, String> {
     let review = api_json::to_value(review_of(request, pod)).map_err(|error| error.to_string())?;
-    let status =
-        webhook::review(api, (&policy.asked, &policy.answers), &review, "allowed", request.context.deadline).await;
+    let status = webhook::review(
+        api,
+        (&policy.asked, &policy.answers),
+        &review,
+        "allowed",
+        request.context.deadline,
+    )
+    .await;
     api_json::from_settings(&status.map_err(|error| error.to_string())?)
 }
 
 fn review_of<'a>(request: &Request<'a>, pod: &'a Pod) -> ImageReview<'a> {
     let spec = pod.spec();
     let containers = if request.subresource.is_empty() {
-        spec.containers().iter().chain(spec.init_containers()).map(|one| Container { image: one.image() }).collect()
+        spec.containers()
+            .iter()
+            .chain(spec.init_containers())
+            .map(|one| Container { image: one.image() })
+            .collect()
     } else {
         spec.ephemeral_containers().iter().map(|one| Container { image: one.image() }).collect()
     };
-    let annotations = pod.metadata().annotations().iter().filter(|(key, _)| key.contains(FORWARDED)).collect();
+    let annotations =
+        pod.metadata().annotations().iter().filter(|(key, _)| key.contains(FORWARDED)).collect();
     let spec = Spec { containers, annotations, namespace: &request.context.namespace };
     ImageReview { api_version: "imagepolicy.k8s.io/v1alpha1", kind: "ImageReview", spec }
 }

@@ -30,7 +30,11 @@ use crate::request::Context;
 use crate::{Api, Status};
 
 /// The mutating phase. Returns warnings.
-pub(crate) async fn mutate(api: &Api, request: &Request<'_>, object: &mut Value) -> Result<Vec<String>, Status> {
+pub(crate) async fn mutate(
+    api: &Api,
+    request: &Request<'_>,
+    object: &mut Value,
+) -> Result<Vec<String>, Status> {
     mutate_new(api, request, object, &mut None).await
 }
 
@@ -87,7 +91,11 @@ pub(crate) async fn refuse_invalid(
 }
 
 /// The validating phase, on the object as it will be stored. Returns warnings.
-pub(crate) async fn validate(api: &Api, request: &Request<'_>, object: &Value) -> Result<Vec<String>, Status> {
+pub(crate) async fn validate(
+    api: &Api,
+    request: &Request<'_>,
+    object: &Value,
+) -> Result<Vec<String>, Status> {
     let mut warnings = Vec::new();
     if request.operation != Operation::Delete {
         escalation::check(api, request.context, object, request.old).await?;
@@ -95,12 +103,16 @@ pub(crate) async fn validate(api: &Api, request: &Request<'_>, object: &Value) -
     chain::validate(api, request, object, &mut warnings).await?;
     let Context { kind, identity, dry_run, .. } = request.context;
     if matches!(request.operation, Operation::Create | Operation::Update) {
-        if let Some(limits) = api.config.admission_settings.event_limits.as_ref().filter(|_| !*dry_run) {
-            limits
-                .admit(kind, &identity.user, object, api.now_us())
-                .map_err(|why| Status::too_many_requests(&format!("Too many requests: {why}"), None))?;
+        if let Some(limits) =
+            api.config.admission_settings.event_limits.as_ref().filter(|_| !*dry_run)
+        {
+            limits.admit(kind, &identity.user, object, api.now_us()).map_err(|why| {
+                Status::too_many_requests(&format!("Too many requests: {why}"), None)
+            })?;
         }
-        if !identity.is_administrator() && api.config.admission.is_enabled("OwnerReferencesPermissionEnforcement") {
+        if !identity.is_administrator()
+            && api.config.admission.is_enabled("OwnerReferencesPermissionEnforcement")
+        {
             request.context.require_confirmed()?;
             Box::pin(owner_references::check(api, request, object)).await?;
         }
@@ -113,13 +125,21 @@ pub(crate) async fn validate(api: &Api, request: &Request<'_>, object: &Value) -
 }
 
 /// Both phases, for a request whose object is not stored. Returns warnings.
-pub(crate) async fn admit(api: &Api, request: &Request<'_>, object: &mut Value) -> Result<Vec<String>, Status> {
+pub(crate) async fn admit(
+    api: &Api,
+    request: &Request<'_>,
+    object: &mut Value,
+) -> Result<Vec<String>, Status> {
     let mut warnings = mutate(api, request, object).await?;
     warnings.extend(validate(api, request, object).await?);
     Ok(warnings)
 }
 
 /// As [`admit`], where changes of the object have no effect: deletions and connections.
-pub(crate) async fn review(api: &Api, request: &Request<'_>, mut object: Value) -> Result<Vec<String>, Status> {
+pub(crate) async fn review(
+    api: &Api,
+    request: &Request<'_>,
+    mut object: Value,
+) -> Result<Vec<String>, Status> {
     admit(api, request, &mut object).await
 }

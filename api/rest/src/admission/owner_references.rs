@@ -14,7 +14,8 @@ use crate::{Api, Status, custom};
 
 /// Checks a create or an update.
 pub(super) async fn check(api: &Api, request: &Request<'_>, object: &Value) -> Result<(), Status> {
-    let (context, new, old) = (request.context, owners(object), request.old.map(owners).unwrap_or_default());
+    let (context, new, old) =
+        (request.context, owners(object), request.old.map(owners).unwrap_or_default());
     // Nodes write the status of pods with the owners that they last saw.
     if new == old || (context.kind.is(&POD) && request.subresource == "status") {
         return Ok(());
@@ -22,7 +23,13 @@ pub(super) async fn check(api: &Api, request: &Request<'_>, object: &Value) -> R
     let refused = |why: String| Status::forbidden(context.kind, request.name, &why);
     let decide = |attributes| authorize(api, &context.identity, attributes, context.deadline);
     if request.old.is_some() {
-        let delete = Attributes::of_kind("delete", context.kind, request.subresource, &context.namespace, request.name);
+        let delete = Attributes::of_kind(
+            "delete",
+            context.kind,
+            request.subresource,
+            &context.namespace,
+            request.name,
+        );
         let decision = decide(delete).await;
         if !decision.allowed {
             return Err(refused(format!(
@@ -86,7 +93,8 @@ fn blocks(owner: &OwnerReference) -> bool {
 fn kind_of(api: &Api, owner: &OwnerReference) -> Option<&'static Kind> {
     registry::by_kind(owner.api_version(), owner.kind()).or_else(|| {
         let resources = custom::all(&api.store.snapshot());
-        let mut kinds = resources.iter().flat_map(|resource| resource.served()).map(|version| version.kind());
+        let mut kinds =
+            resources.iter().flat_map(|resource| resource.served()).map(|version| version.kind());
         kinds.find(|kind| kind.kind == owner.kind() && kind.api_version() == owner.api_version())
     })
 }

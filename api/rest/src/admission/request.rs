@@ -27,17 +27,44 @@ impl<'a> Request<'a> {
         Self::subresource(context, Operation::Create, name, "")
     }
 
-    pub(crate) fn update(context: &'a Context, name: &'a str, subresource: &'a str, old: &'a Value) -> Self {
+    pub(crate) fn update(
+        context: &'a Context,
+        name: &'a str,
+        subresource: &'a str,
+        old: &'a Value,
+    ) -> Self {
         Self { old: Some(old), ..Self::subresource(context, Operation::Update, name, subresource) }
     }
 
-    pub(crate) fn delete(context: &'a Context, name: &'a str, old: &'a Value, options: &'a Value) -> Self {
-        Self { old: Some(old), options: Some(options), ..Self::subresource(context, Operation::Delete, name, "") }
+    pub(crate) fn delete(
+        context: &'a Context,
+        name: &'a str,
+        old: &'a Value,
+        options: &'a Value,
+    ) -> Self {
+        Self {
+            old: Some(old),
+            options: Some(options),
+            ..Self::subresource(context, Operation::Delete, name, "")
+        }
     }
 
     /// A request to a subresource with an object of its own: a Binding, an Eviction, the options of a connection.
-    pub(crate) fn subresource(context: &'a Context, operation: Operation, name: &'a str, subresource: &'a str) -> Self {
-        Self { context, operation, subresource, name, old: None, options: None, is_name_generated: false }
+    pub(crate) fn subresource(
+        context: &'a Context,
+        operation: Operation,
+        name: &'a str,
+        subresource: &'a str,
+    ) -> Self {
+        Self {
+            context,
+            operation,
+            subresource,
+            name,
+            old: None,
+            options: None,
+            is_name_generated: false,
+        }
     }
 
     /// The answer to the client.
@@ -45,9 +72,13 @@ impl<'a> Request<'a> {
         let (kind, name) = (self.context.kind, self.name);
         match refusal {
             Refusal::Forbidden(why) => Status::forbidden(kind, name, &why),
-            Refusal::ForbiddenWithCause(cause, why) => Status::forbidden(kind, name, &why).cause(cause, &why, ""),
+            Refusal::ForbiddenWithCause(cause, why) => {
+                Status::forbidden(kind, name, &why).cause(cause, &why, "")
+            }
             Refusal::NotFound(kind, name) => Status::not_found(kind, &name),
-            Refusal::NamespaceTerminating => Status::namespace_terminating(kind, name, &self.context.namespace),
+            Refusal::NamespaceTerminating => {
+                Status::namespace_terminating(kind, name, &self.context.namespace)
+            }
             Refusal::Invalid(causes) => Status::invalid(kind, name, &causes),
             Refusal::Failed(why) => Status::unknown(why),
         }

@@ -17,12 +17,18 @@ pub(super) fn set(api: &Api, request: &Request<'_>, object: &mut Value) {
     }
     let identity = &request.context.identity;
     match (request.context.kind.builtin_name(), request.old) {
-        ("CertificateSigningRequest", None) => signing_request::set_requester(object, identity.user_info().json()),
-        ("CertificateSigningRequest", Some(old)) => signing_request::set_condition_times(object, old, api.now_us()),
+        ("CertificateSigningRequest", None) => {
+            signing_request::set_requester(object, identity.user_info().json())
+        }
+        ("CertificateSigningRequest", Some(old)) => {
+            signing_request::set_condition_times(object, old, api.now_us())
+        }
         ("LimitRange", None) if LimitRange::of(object).metadata().name().is_empty() => {
             LimitRange::of_mut(object).metadata_mut().set_name(api.config.uid());
         }
-        ("DeviceTaintRule" | "ResourceSlice", old) => date_taints(request.context.kind, object, old, api.now_us()),
+        ("DeviceTaintRule" | "ResourceSlice", old) => {
+            date_taints(request.context.kind, object, old, api.now_us())
+        }
         _ => {}
     }
 }

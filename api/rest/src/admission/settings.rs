@@ -106,12 +106,15 @@ impl AdmissionSettings {
     pub fn read(file: &[u8], chain: &Chain, files: &dyn ConfigFiles) -> Result<Self, String> {
         let mut settings = Self::default();
         config_file::read(file, |document| {
-            let whole: Vec<_> = WHOLE_FILE.iter().filter(|(_, field)| document.get(*field).is_some()).collect();
+            let whole: Vec<_> =
+                WHOLE_FILE.iter().filter(|(_, field)| document.get(*field).is_some()).collect();
             if !whole.is_empty() {
                 let mut enabled = whole.into_iter().filter(|(plugin, _)| chain.is_enabled(plugin));
-                return enabled.try_for_each(|(plugin, _)| settings.set(plugin, document.clone(), files));
+                return enabled
+                    .try_for_each(|(plugin, _)| settings.set(plugin, document.clone(), files));
             }
-            let kinds = [(GROUP, "AdmissionConfiguration"), (ALPHA_GROUP, "AdmissionConfiguration")];
+            let kinds =
+                [(GROUP, "AdmissionConfiguration"), (ALPHA_GROUP, "AdmissionConfiguration")];
             let Configuration { plugins } = of_kind(document, &kinds)?;
             for (index, entry) in plugins.iter().enumerate() {
                 if !chain.is_enabled(&entry.name) {
@@ -120,7 +123,9 @@ impl AdmissionSettings {
                         "the settings of an admission plugin that is not enabled are ignored"
                     );
                 } else if plugins[..index].iter().all(|earlier| earlier.name != entry.name) {
-                    settings.take(entry, files).map_err(|fault| format!("plugins[{index}].{fault}"))?;
+                    settings
+                        .take(entry, files)
+                        .map_err(|fault| format!("plugins[{index}].{fault}"))?;
                 }
             }
             Ok(())
@@ -133,8 +138,10 @@ impl AdmissionSettings {
     /// # Errors
     /// Names the first that has none.
     pub fn check(&self, chain: &Chain) -> Result<(), String> {
-        let needs =
-            [("EventRateLimit", self.event_limits.is_some()), ("ImagePolicyWebhook", self.image_policy.is_some())];
+        let needs = [
+            ("EventRateLimit", self.event_limits.is_some()),
+            ("ImagePolicyWebhook", self.image_policy.is_some()),
+        ];
         match needs.into_iter().find(|(plugin, is_set)| !is_set && chain.is_enabled(plugin)) {
             Some((plugin, _)) => Err(format!("the admission plugin {plugin} needs settings")),
             None => Ok(()),
@@ -143,18 +150,25 @@ impl AdmissionSettings {
 
     fn take(&mut self, entry: &Entry, files: &dyn ConfigFiles) -> Result<(), String> {
         match (&entry.configuration, &entry.path) {
-            (Some(document), _) => {
-                self.set(&entry.name, document.clone(), files).map_err(|fault| format!("configuration.{fault}"))
-            }
+            (Some(document), _) => self
+                .set(&entry.name, document.clone(), files)
+                .map_err(|fault| format!("configuration.{fault}")),
             (None, Some(path)) => files
                 .read(path)
-                .and_then(|file| config_file::read(&file, |document| self.set(&entry.name, document, files)))
+                .and_then(|file| {
+                    config_file::read(&file, |document| self.set(&entry.name, document, files))
+                })
                 .map_err(|fault| format!("path: {path}: {fault}")),
             (None, None) => Ok(()),
         }
     }
 
-    fn set(&mut self, plugin: &str, document: Value, files: &dyn ConfigFiles) -> Result<(), String> {
+    fn set(
+        &mut self,
+        plugin: &str,
+        document: Value,
+        files: &dyn ConfigFiles,
+    ) -> Result<(), String> {
         let plugins = &mut self.plugins;
         match plugin {
             "PodSecurity" => {
@@ -167,28 +181,41 @@ impl AdmissionSettings {
                 plugins.node_selectors.check()
             }
             "PodTolerationRestriction" => {
-                plugins.tolerations =
-                    of_kind(document, &[("podtolerationrestriction.admission.k8s.io", "Configuration")])?;
+                plugins.tolerations = of_kind(
+                    document,
+                    &[("podtolerationrestriction.admission.k8s.io", "Configuration")],
+                )?;
                 plugins.tolerations.check()
             }
             "ResourceQuota" => {
-                let kinds =
-                    [(GROUP, "ResourceQuotaConfiguration"), ("resourcequota.admission.k8s.io", "Configuration")];
+                let kinds = [
+                    (GROUP, "ResourceQuotaConfiguration"),
+                    ("resourcequota.admission.k8s.io", "Configuration"),
+                ];
                 plugins.quota = of_kind(document, &kinds)?;
                 plugins.quota.check()
             }
             "EventRateLimit" => {
-                let limits = of_kind(document, &[("eventratelimit.admission.k8s.io", "Configuration")])?;
+                let limits =
+                    of_kind(document, &[("eventratelimit.admission.k8s.io", "Configuration")])?;
                 self.event_limits.insert(limits).check()
             }
             "ImagePolicyWebhook" => {
                 let ImagePolicyFile { image_policy } = of_kind(document, &[])?;
-                self.image_policy = Some(image_policy.build(files).map_err(|fault| format!("imagePolicy.{fault}"))?);
+                self.image_policy = Some(
+                    image_policy.build(files).map_err(|fault| format!("imagePolicy.{fault}"))?,
+                );
                 Ok(())
             }
-            "MutatingAdmissionWebhook" => users(document, files).map(|users| self.mutating_users = users),
-            "ValidatingAdmissionWebhook" => users(document, files).map(|users| self.validating_users = users),
-            "MutatingAdmissionPolicy" | "ValidatingAdmissionPolicy" => of_kind::<PolicyEntry>(document, &[]).map(drop),
+            "MutatingAdmissionWebhook" => {
+                users(document, files).map(|users| self.mutating_users = users)
+            }
+            "ValidatingAdmissionWebhook" => {
+                users(document, files).map(|users| self.validating_users = users)
+            }
+            "MutatingAdmissionPolicy" | "ValidatingAdmissionPolicy" => {
+                of_kind::<PolicyEntry>(document, &[]).map(drop)
+            }
             // As in kube-apiserver, the other plugins do not look at their settings.
             _ => Ok(()),
         }
@@ -209,12 +236,15 @@ impl ImagePolicyEntry {
             -1 => Ok(Duration::ZERO),
             0 => Ok(Duration::from_secs(default_s)),
             1..=TTL_MAX_S => Ok(Duration::from_secs(seconds.unsigned_abs())),
-            _ => Err(format!("{field}: Invalid value: {seconds}: must be 1 to {TTL_MAX_S} seconds, or -1")),
+            _ => Err(format!(
+                "{field}: Invalid value: {seconds}: must be 1 to {TTL_MAX_S} seconds, or -1"
+            )),
         };
         let (granted_ttl, refused_ttl) =
             (ttl("allowTTL", self.allow_ttl_s, 300)?, ttl("denyTTL", self.deny_ttl_s, 30)?);
         let path = &self.kube_config_file;
-        let webhook = files.webhook(path).map_err(|fault| format!("kubeConfigFile: {path}: {fault}"))?;
+        let webhook =
+            files.webhook(path).map_err(|fault| format!("kubeConfigFile: {path}: {fault}"))?;
         let asked = ReviewWebhook { webhook, granted_ttl, refused_ttl };
         Ok(ImagePolicy { asked, default_allow: self.default_allow, answers: TtlCache::default() })
     }

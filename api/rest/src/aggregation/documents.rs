@@ -33,9 +33,13 @@ impl RemoteApi {
 
     /// Its APIVersionDiscovery. Clients report a stale one as a group that failed.
     pub(super) async fn discovery(&self, api: &Api) -> Value {
-        let fetch = async { Some(self.resources(items(&self.document(api, &self.path()).await?, "resources"))) };
+        let fetch = async {
+            Some(self.resources(items(&self.document(api, &self.path()).await?, "resources")))
+        };
         match self.discovery.get(fetch).await {
-            Some(resources) => json!({"version": self.version, "freshness": "Current", "resources": resources}),
+            Some(resources) => {
+                json!({"version": self.version, "freshness": "Current", "resources": resources})
+            }
             None => json!({"version": self.version, "freshness": "Stale"}),
         }
     }
@@ -55,10 +59,13 @@ impl RemoteApi {
         let fetch = async {
             let (document, prefix) = (self.document(api, "/openapi/v2").await?, self.path() + "/");
             // The bare prefix is discovery, whose types are not published.
-            let paths = entries(&document, "paths").filter(|(path, _)| path.starts_with(&prefix) && *path != prefix);
-            let paths: Value =
-                paths.map(|(path, item)| (path, with_parameters(item, &document["parameters"]))).collect();
-            let own = entries(&document, "definitions").filter(|(name, _)| Schema::named(name).is_none());
+            let paths = entries(&document, "paths")
+                .filter(|(path, _)| path.starts_with(&prefix) && *path != prefix);
+            let paths: Value = paths
+                .map(|(path, item)| (path, with_parameters(item, &document["parameters"])))
+                .collect();
+            let own =
+                entries(&document, "definitions").filter(|(name, _)| Schema::named(name).is_none());
             let definitions: Value = own.map(|(name, schema)| (name, schema.clone())).collect();
             Some(json!({"paths": paths, "definitions": definitions}))
         };
@@ -67,26 +74,38 @@ impl RemoteApi {
 
     async fn document(&self, api: &Api, path: &str) -> Option<Value> {
         let limit = if path == "/openapi/v2" { SWAGGER_LIMIT } else { FETCH_LIMIT };
-        api_json::from_slice(&self.is_available().then(|| self.get(api, path, limit))?.await.ok()?).ok()
+        api_json::from_slice(&self.is_available().then(|| self.get(api, path, limit))?.await.ok()?)
+            .ok()
     }
 
     /// An APIResourceList's resources in the aggregated form. Subresources need no listed parent: custom metrics have none.
     fn resources(&self, listed: &[Value]) -> Value {
         let mut resources = api_json::Map::new();
         for item in listed {
-            let strings = |field| items(item, field).iter().filter(|word| word.is_string()).cloned().collect::<Value>();
-            let (group, version) =
-                (item["group"].as_str().unwrap_or(&self.group), item["version"].as_str().unwrap_or(&self.version));
+            let strings = |field| {
+                items(item, field)
+                    .iter()
+                    .filter(|word| word.is_string())
+                    .cloned()
+                    .collect::<Value>()
+            };
+            let (group, version) = (
+                item["group"].as_str().unwrap_or(&self.group),
+                item["version"].as_str().unwrap_or(&self.version),
+            );
             let kind = json!({"group": group, "version": version, "kind": text(item, "kind")});
-            let (plural, subresource) = text(item, "name").split_once('/').unwrap_or((text(item, "name"), ""));
+            let (plural, subresource) =
+                text(item, "name").split_once('/').unwrap_or((text(item, "name"), ""));
             let scope = if is_true(item, "namespaced") { "Namespaced" } else { "Cluster" };
-            let resource = resources
-                .entry(plural)
-                .or_insert(json!({"resource": plural, "scope": scope, "responseKind": {}, "subresources": []}));
+            let resource = resources.entry(plural).or_insert(
+                json!({"resource": plural, "scope": scope, "responseKind": {}, "subresources": []}),
+            );
             if subresource.is_empty() {
                 resource["responseKind"] = kind;
                 resource["singularResource"] = text(item, "singularName").into();
-                ["verbs", "shortNames", "categories"].into_iter().for_each(|field| resource[field] = strings(field));
+                ["verbs", "shortNames", "categories"]
+                    .into_iter()
+                    .for_each(|field| resource[field] = strings(field));
             } else if let Some(subresources) = resource["subresources"].as_array_mut() {
                 subresources.push(json!({"subresource": subresource, "responseKind": kind, "verbs": strings("verbs")}));
             }
@@ -99,10 +118,13 @@ impl RemoteApi {
 fn with_parameters(value: &Value, shared: &Value) -> Value {
     match (value, text(value, "$ref").strip_prefix("#/parameters/")) {
         (_, Some(name)) => shared[name].clone(),
-        (Value::Array(items), _) => items.iter().map(|item| with_parameters(item, shared)).collect(),
-        (Value::Object(fields), _) => {
-            fields.iter().map(|(name, field)| (name.clone(), with_parameters(field, shared))).collect()
+        (Value::Array(items), _) => {
+            items.iter().map(|item| with_parameters(item, shared)).collect()
         }
+        (Value::Object(fields), _) => fields
+            .iter()
+            .map(|(name, field)| (name.clone(), with_parameters(field, shared)))
+            .collect(),
         _ => value.clone(),
     }
 }

@@ -19,11 +19,20 @@ use crate::{Api, Status, StatusReason};
 const PAGE_SIZE: usize = 500;
 /// The most objects of one resource that the leader holds in memory: about 100 MB.
 const OBJECTS_MAX: usize = 100_000;
-const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
-const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
+const METADATA_LIST: &str =
+    "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
+const METADATA: &str =
+    "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
 /// The fields of `metadata` that the controllers read.
-const FIELDS: [&str; 7] =
-    ["namespace", "name", "uid", "resourceVersion", "ownerReferences", "finalizers", "deletionTimestamp"];
+const FIELDS: [&str; 7] = [
+    "namespace",
+    "name",
+    "uid",
+    "resourceVersion",
+    "ownerReferences",
+    "finalizers",
+    "deletionTimestamp",
+];
 
 fn escape(segment: &str) -> PercentEncode<'_> {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
@@ -61,7 +70,9 @@ impl Api {
             let remote = for_path(self, path).ok_or_else(Status::no_such_path)?;
             remote.require_available()?;
             let discovery = remote.discovery(self).await;
-            let resources = discovery["resources"].as_array().ok_or_else(|| Status::internal("discovery failed"))?;
+            let resources = discovery["resources"]
+                .as_array()
+                .ok_or_else(|| Status::internal("discovery failed"))?;
             let mut lists = Vec::new();
             for resource in resources {
                 if !(allows(resource, "list")
@@ -74,8 +85,12 @@ impl Api {
                 match remote.list(self, caller, plural, namespace).await {
                     Ok(objects) => lists.push(json!({"plural": plural, "objects": objects})),
                     // Some servers advertise more than they serve.
-                    Err(DialError::Status(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED)) => {}
-                    Err(error) => lists.push(json!({"plural": plural, "error": forward::unreachable(error).message})),
+                    Err(DialError::Status(
+                        StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED,
+                    )) => {}
+                    Err(error) => lists.push(
+                        json!({"plural": plural, "error": forward::unreachable(error).message}),
+                    ),
                 }
             }
             Ok(lists.into())
@@ -95,18 +110,26 @@ impl Api {
         name: &'a str,
     ) -> BoxFuture<'a, Result<Option<Value>, Status>> {
         Box::pin(async move {
-            let remote = for_path(self, &format!("/apis/{api_version}")).ok_or_else(Status::no_such_path)?;
+            let remote =
+                for_path(self, &format!("/apis/{api_version}")).ok_or_else(Status::no_such_path)?;
             remote.require_available()?;
             let discovery = remote.discovery(self).await;
-            let serves = |resource: &&Value| resource["responseKind"]["kind"] == kind && allows(resource, "get");
-            let resource = items(&discovery, "resources").iter().find(serves).ok_or_else(Status::no_such_path)?;
+            let serves = |resource: &&Value| {
+                resource["responseKind"]["kind"] == kind && allows(resource, "get")
+            };
+            let resource = items(&discovery, "resources")
+                .iter()
+                .find(serves)
+                .ok_or_else(Status::no_such_path)?;
             let is_namespaced = resource["scope"] == "Namespaced";
             if !is_object_name(name) || (is_namespaced && namespace.is_empty()) {
                 return Err(Status::no_such_path());
             }
 
-            let collection = remote.collection(text(resource, "resource"), if is_namespaced { namespace } else { "" });
-            let request = Request::get(format!("{collection}/{}", escape(name))).header(ACCEPT, METADATA);
+            let collection = remote
+                .collection(text(resource, "resource"), if is_namespaced { namespace } else { "" });
+            let request =
+                Request::get(format!("{collection}/{}", escape(name))).header(ACCEPT, METADATA);
             let request = request.body(Body::empty()).map_err(Status::internal)?;
             let timeout = caller.deadline.saturating_duration_since(Instant::now());
             match remote.fetch_as(self, &caller.identity, request, timeout).await {
@@ -146,9 +169,19 @@ impl Api {
         Box::pin(self.write_aggregated(caller, Method::PATCH, path, patch))
     }
 
-    async fn write_aggregated(&self, caller: &Caller, method: Method, path: &str, body: &Value) -> Result<(), Status> {
+    async fn write_aggregated(
+        &self,
+        caller: &Caller,
+        method: Method,
+        path: &str,
+        body: &Value,
+    ) -> Result<(), Status> {
         let remote = for_path(self, path).ok_or_else(Status::no_such_path)?;
-        let media_type = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+        let media_type = if method == Method::PATCH {
+            "application/merge-patch+json"
+        } else {
+            "application/json"
+        };
         let request = Request::builder().method(method).uri(path).header(CONTENT_TYPE, media_type);
         let request = request.body(Body::from(body.to_string())).map_err(Status::internal)?;
         let timeout = caller.deadline.saturating_duration_since(Instant::now());
@@ -171,7 +204,13 @@ impl RemoteApi {
         }
     }
 
-    async fn list(&self, api: &Api, caller: &Caller, plural: &str, namespace: &str) -> Result<Vec<Value>, DialError> {
+    async fn list(
+        &self,
+        api: &Api,
+        caller: &Caller,
+        plural: &str,
+        namespace: &str,
+    ) -> Result<Vec<Value>, DialError> {
         let first_page = format!("{}?limit={PAGE_SIZE}", self.collection(plural, namespace));
         let mut path = first_page.clone();
         let mut objects = Vec::new();
@@ -182,7 +221,9 @@ impl RemoteApi {
             let page: Value = api_json::from_slice(&body).unwrap_or_default();
             // Taken for an empty list, it would hide every dependent.
             if !page["items"].is_array() && !text(&page, "kind").ends_with("List") {
-                return Err(DialError::Transport(format!("the response for {plural} is not a list")));
+                return Err(DialError::Transport(format!(
+                    "the response for {plural} is not a list"
+                )));
             }
             for item in items(&page, "items") {
                 let metadata = &item["metadata"];
@@ -200,6 +241,8 @@ impl RemoteApi {
                 token => path = format!("{first_page}&continue={}", escape(token)),
             }
         }
-        Err(DialError::Transport(format!("the list of {plural} is too long: the limit is {OBJECTS_MAX} objects")))
+        Err(DialError::Transport(format!(
+            "the list of {plural} is too long: the limit is {OBJECTS_MAX} objects"
+        )))
     }
 }

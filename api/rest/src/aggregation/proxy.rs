@@ -23,19 +23,28 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 
 impl RemoteApi {
     /// Passes on a client's request.
-    pub(crate) async fn proxy(&self, api: &Api, identity: &Identity, request: Request) -> Result<Response, Status> {
+    pub(crate) async fn proxy(
+        &self,
+        api: &Api,
+        identity: &Identity,
+        request: Request,
+    ) -> Result<Response, Status> {
         self.require_available()?;
         let target = forward::target(request.uri().path(), query_of(&request));
         if self.is_builtin_metrics() {
             return match *request.method() {
-                http::Method::GET => Ok(axum::Json(resource_metrics::get(api, &target).await?).into_response()),
+                http::Method::GET => {
+                    Ok(axum::Json(resource_metrics::get(api, &target).await?).into_response())
+                }
                 _ => Err(Status::method_not_allowed()),
             };
         }
         let mut request = forward::request(request, &target)?;
         name_user(request.headers_mut(), identity).map_err(Status::internal)?;
         let endpoint = self.endpoint.as_ref().map_err(Status::internal)?;
-        let response = forward::response(api, endpoint.send(api, request)).await.map_err(forward::unreachable)?;
+        let response = forward::response(api, endpoint.send(api, request))
+            .await
+            .map_err(forward::unreachable)?;
         // The client would follow it with its credentials.
         if response.status().is_redirection() && response.headers().contains_key(LOCATION) {
             return Err(Status::new(
@@ -48,12 +57,28 @@ impl RemoteApi {
     }
 
     /// Gets JSON as the aggregator itself.
-    pub(crate) async fn get(&self, api: &Api, path: &str, timeout: Duration) -> Result<Bytes, DialError> {
-        self.get_as(api, &Identity::new("system:kube-aggregator", vec!["system:masters".to_owned()]), path, timeout)
-            .await
+    pub(crate) async fn get(
+        &self,
+        api: &Api,
+        path: &str,
+        timeout: Duration,
+    ) -> Result<Bytes, DialError> {
+        self.get_as(
+            api,
+            &Identity::new("system:kube-aggregator", vec!["system:masters".to_owned()]),
+            path,
+            timeout,
+        )
+        .await
     }
 
-    async fn get_as(&self, api: &Api, identity: &Identity, path: &str, timeout: Duration) -> Result<Bytes, DialError> {
+    async fn get_as(
+        &self,
+        api: &Api,
+        identity: &Identity,
+        path: &str,
+        timeout: Duration,
+    ) -> Result<Bytes, DialError> {
         if self.is_builtin_metrics() {
             let answer = Box::pin(resource_metrics::get(api, path)).await;
             return answer
@@ -78,7 +103,11 @@ impl RemoteApi {
     /// Without `Retry-After`: clients would repeat every discovery ten times.
     pub(super) fn require_available(&self) -> Result<(), Status> {
         let message = "the server is currently unable to handle the request";
-        if self.is_available() { Ok(()) } else { Err(Status::new(503, StatusReason::ServiceUnavailable, message)) }
+        if self.is_available() {
+            Ok(())
+        } else {
+            Err(Status::new(503, StatusReason::ServiceUnavailable, message))
+        }
     }
 }
 
@@ -88,10 +117,9 @@ fn name_user(headers: &mut HeaderMap, identity: &Identity) -> Result<(), http::E
         .into_iter()
         .chain(uid)
         .chain(identity.all_groups().map(|group| ("group", group)));
-    let extra = identity
-        .extra
-        .iter()
-        .map(|(key, value)| (format!("extra-{}", utf8_percent_encode(key, ESCAPED)), value.as_str()));
+    let extra = identity.extra.iter().map(|(key, value)| {
+        (format!("extra-{}", utf8_percent_encode(key, ESCAPED)), value.as_str())
+    });
     for (name, value) in plain.map(|(name, value)| (name.to_owned(), value)).chain(extra) {
         headers.try_append(
             HeaderName::try_from(format!("x-remote-{name}"))?,
@@ -110,7 +138,12 @@ impl Api {
         let remote = for_path(self, path).ok_or_else(Status::no_such_path)?;
         remote.require_available()?;
         let answer = remote
-            .get_as(self, &caller.identity, path, caller.deadline.saturating_duration_since(Instant::now()))
+            .get_as(
+                self,
+                &caller.identity,
+                path,
+                caller.deadline.saturating_duration_since(Instant::now()),
+            )
             .await;
         api_json::from_slice(&answer.map_err(forward::unreachable)?).map_err(Status::internal)
     }

@@ -39,13 +39,17 @@ pub(crate) struct RemoteApi {
 
 impl RemoteApi {
     fn of(entry: &Entry) -> Option<Arc<Self>> {
-        resident(entry, || Self::new(api_json::from_slice(&entry.value_without_managed_fields()).ok()?).map(Arc::new))?
-            .clone()
+        resident(entry, || {
+            Self::new(api_json::from_slice(&entry.value_without_managed_fields()).ok()?)
+                .map(Arc::new)
+        })?
+        .clone()
     }
 
     /// The masters' own resource metrics, unless an APIService has their name.
     fn builtin_metrics(snapshot: &Snapshot) -> Option<Arc<Self>> {
-        let unclaimed = snapshot.get(API_SERVICE.key("", resource_metrics::NAME).as_bytes()).is_none();
+        let unclaimed =
+            snapshot.get(API_SERVICE.key("", resource_metrics::NAME).as_bytes()).is_none();
         Self::new(unclaimed.then(|| resource_metrics::api_service(snapshot))??).map(Arc::new)
     }
 
@@ -78,7 +82,11 @@ impl RemoteApi {
 
     /// The condition `Available`; absent without it.
     pub(crate) fn availability(&self) -> &APIServiceCondition {
-        APIService::of(&self.object).status().conditions().condition("Available").unwrap_or(View::absent())
+        APIService::of(&self.object)
+            .status()
+            .conditions()
+            .condition("Available")
+            .unwrap_or(View::absent())
     }
 
     pub(crate) fn is_available(&self) -> bool {
@@ -101,9 +109,12 @@ pub(crate) fn remote_apis(snapshot: &Snapshot) -> Vec<Arc<RemoteApi>> {
 
 /// The remote API that answers for a path of resources, discovery or OpenAPI v3.
 pub(crate) fn for_path(api: &Api, path: &str) -> Option<Arc<RemoteApi>> {
-    let mut segments = path.strip_prefix("/openapi/v3").unwrap_or(path).strip_prefix("/apis/")?.split('/');
-    let (group, version) =
-        segments.next().zip(segments.next()).filter(|(group, version)| !is_builtin(group, version))?;
+    let mut segments =
+        path.strip_prefix("/openapi/v3").unwrap_or(path).strip_prefix("/apis/")?.split('/');
+    let (group, version) = segments
+        .next()
+        .zip(segments.next())
+        .filter(|(group, version)| !is_builtin(group, version))?;
     let (snapshot, name) = (api.store.snapshot(), format!("{version}.{group}"));
     let remote = match snapshot.get(API_SERVICE.key("", &name).as_bytes()) {
         None if name == resource_metrics::NAME => RemoteApi::builtin_metrics(&snapshot),
@@ -121,7 +132,8 @@ impl Fetched {
         let mut kept = self.0.lock().await;
         if kept.as_ref().is_none_or(|(until, _)| *until <= Instant::now()) {
             let document = fetch.await;
-            *kept = Some((Instant::now() + if document.is_some() { FRESH } else { FAILED }, document));
+            *kept =
+                Some((Instant::now() + if document.is_some() { FRESH } else { FAILED }, document));
         }
         kept.as_ref()?.1.clone()
     }

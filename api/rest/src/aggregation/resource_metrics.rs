@@ -37,10 +37,13 @@ const RUNTIMES: [&str; 3] = ["containerd:", "cri-o:", "docker:"];
 pub(super) fn api_service(snapshot: &Snapshot) -> Option<Value> {
     let field = memchr::memmem::Finder::new(r#""containerRuntimeVersion":""#);
     let runs_containers = |node: &[u8]| {
-        let version = field.find(node).map(|start| &node[start + field.needle().len()..]).unwrap_or_default();
+        let version =
+            field.find(node).map(|start| &node[start + field.needle().len()..]).unwrap_or_default();
         RUNTIMES.iter().any(|name| version.starts_with(name.as_bytes()))
     };
-    snapshot.range(NODE.key_prefix().as_bytes(), None).find(|entry| runs_containers(&entry.value()))?;
+    snapshot
+        .range(NODE.key_prefix().as_bytes(), None)
+        .find(|entry| runs_containers(&entry.value()))?;
     Some(json!({
         "spec": {"group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 100, "service": {}},
         "status": {"conditions": [{"type": "Available", "status": "True"}]},
@@ -60,7 +63,8 @@ pub(super) async fn get(api: &Api, target: &str) -> Result<Value, Status> {
         ["namespaces", namespace, "pods", name] => (&POD, Some(namespace), Some(name)),
         _ => return Err(Status::no_such_path()),
     };
-    let mut measured = measure(api, kind, select(api, kind, namespace, name, &Query::parse(query)?)?).await;
+    let mut measured =
+        measure(api, kind, select(api, kind, namespace, name, &Query::parse(query)?)?).await;
     match name {
         Some(name) => measured.pop().ok_or_else(|| Status::not_found(kind, name)),
         None => Ok(
@@ -85,17 +89,26 @@ fn select(
     name: Option<&str>,
     query: &Query,
 ) -> Result<Vec<(String, Value)>, Status> {
-    let mut predicate =
-        SelectionPredicate::parse(kind, query.label_selector.as_deref(), query.field_selector.as_deref())?;
+    let mut predicate = SelectionPredicate::parse(
+        kind,
+        query.label_selector.as_deref(),
+        query.field_selector.as_deref(),
+    )?;
     if let Some(name) = name {
         predicate = predicate.named(name);
     }
     let (snapshot, mut selected) = (api.store.snapshot(), Vec::new());
-    let prefix = kind.key_prefix() + &namespace.map(|namespace| format!("{namespace}/")).unwrap_or_default();
-    for entry in snapshot.range(prefix.as_bytes(), None).filter(|entry| predicate.selects(kind, entry)) {
+    let prefix =
+        kind.key_prefix() + &namespace.map(|namespace| format!("{namespace}/")).unwrap_or_default();
+    for entry in
+        snapshot.range(prefix.as_bytes(), None).filter(|entry| predicate.selects(kind, entry))
+    {
         let object = codec::decode(kind, entry)?;
-        let node =
-            if kind.namespaced() { text(&object["spec"], "nodeName") } else { text(&object["metadata"], "name") };
+        let node = if kind.namespaced() {
+            text(&object["spec"], "nodeName")
+        } else {
+            text(&object["metadata"], "name")
+        };
         let shown = ["name", "namespace", "labels"]
             .into_iter()
             .filter_map(|field| Some((field, object["metadata"].get(field)?.clone())));
@@ -111,12 +124,17 @@ async fn measure(api: &Api, kind: &Kind, objects: Vec<(String, Value)>) -> Vec<V
         (node, summary.ok().flatten().unwrap_or_default())
     });
     let summaries: BTreeMap<_, _> = asked.buffer_unordered(PARALLEL).collect().await;
-    objects.iter().filter_map(|(node, metadata)| metrics(kind, metadata, &summaries[node])).collect()
+    objects
+        .iter()
+        .filter_map(|(node, metadata)| metrics(kind, metadata, &summaries[node]))
+        .collect()
 }
 
 async fn summary(api: &Api, node: &str) -> Option<Value> {
-    let node = codec::decode(&NODE, api.store.snapshot().get(NODE.key("", node).as_bytes())?).ok()?;
-    let request = Request::get("/stats/summary?only_cpu_and_memory=true").body(Body::empty()).ok()?;
+    let node =
+        codec::decode(&NODE, api.store.snapshot().get(NODE.key("", node).as_bytes())?).ok()?;
+    let request =
+        Request::get("/stats/summary?only_cpu_and_memory=true").body(Body::empty()).ok()?;
     let answer = api.config.dialer.send(kubelet_of_node(&node).ok()?, request).await.ok()?;
     api_json::from_slice(&read_limited(answer.into_body(), SUMMARY_BYTES_MAX).await.ok()?).ok()
 }
@@ -124,8 +142,10 @@ async fn summary(api: &Api, node: &str) -> Option<Value> {
 /// The NodeMetrics or PodMetrics of an object, from the summary of its node.
 fn metrics(kind: &Kind, metadata: &Value, summary: &Value) -> Option<Value> {
     let usage = |stats: &Value| {
-        let (nano_cores, bytes) =
-            (integer(&stats["cpu"], "usageNanoCores"), integer(&stats["memory"], "workingSetBytes"));
+        let (nano_cores, bytes) = (
+            integer(&stats["cpu"], "usageNanoCores"),
+            integer(&stats["memory"], "workingSetBytes"),
+        );
         json!({"cpu": format!("{nano_cores}n"), "memory": format!("{}Ki", bytes / 1024)})
     };
     // A kubelet does not say over which time its rates were taken: about the period of autoscalers.
@@ -133,11 +153,15 @@ fn metrics(kind: &Kind, metadata: &Value, summary: &Value) -> Option<Value> {
     let mut metrics = json!({"apiVersion": VERSION, "kind": format!("{}Metrics", kind.kind), "metadata": metadata,
         "timestamp": summary["node"]["memory"]["time"], "window": format!("{}s", window_ms as f64 / 1e3)});
     if kind.namespaced() {
-        let is_it = |pod: &&Value| ["namespace", "name"].iter().all(|field| pod["podRef"][*field] == metadata[*field]);
-        let containers =
-            Some(items(items(summary, "pods").iter().find(is_it)?, "containers")).filter(|all| !all.is_empty())?;
-        metrics["containers"] =
-            containers.iter().map(|stats| json!({"name": stats["name"], "usage": usage(stats)})).collect();
+        let is_it = |pod: &&Value| {
+            ["namespace", "name"].iter().all(|field| pod["podRef"][*field] == metadata[*field])
+        };
+        let containers = Some(items(items(summary, "pods").iter().find(is_it)?, "containers"))
+            .filter(|all| !all.is_empty())?;
+        metrics["containers"] = containers
+            .iter()
+            .map(|stats| json!({"name": stats["name"], "usage": usage(stats)}))
+            .collect();
     } else {
         metrics["usage"] = usage(&summary["node"]);
     }

@@ -53,10 +53,15 @@ mod tests {
 
     #[test]
     fn a_batch_is_bounded_by_events_and_bytes() {
-        for (events, bytes, expected) in [(500, 10, [400, 100]), (6, 300_000, [4, 2]), (2, 3 << 20, [1, 1])] {
+        for (events, bytes, expected) in
+            [(500, 10, [400, 100]), (6, 300_000, [4, 2]), (2, 3 << 20, [1, 1])]
+        {
             let buffer = AuditBuffer::default();
             (0..events).for_each(|_| assert!(buffer.push("x".repeat(bytes)).is_some()));
-            assert_eq!(std::iter::from_fn(|| Some(buffer.batch()?.len())).collect::<Vec<_>>(), expected);
+            assert_eq!(
+                std::iter::from_fn(|| Some(buffer.batch()?.len())).collect::<Vec<_>>(),
+                expected
+            );
         }
     }
 }

@@ -23,14 +23,24 @@ pub struct AuditedCall {
 }
 
 /// Begins the record of a request, if it is an [`AuditedCall`] and the policy wants one.
-pub(crate) fn begin(api: &Arc<Api>, sender: Option<&Identity>, request: &Request) -> Option<Box<Record>> {
+pub(crate) fn begin(
+    api: &Arc<Api>,
+    sender: Option<&Identity>,
+    request: &Request,
+) -> Option<Box<Record>> {
     let AuditedCall { verb } = request.extensions().get()?;
-    Record::begin(api, sender, Attributes { verb, path: request.uri().path(), ..Attributes::default() }, request)
+    Record::begin(
+        api,
+        sender,
+        Attributes { verb, path: request.uri().path(), ..Attributes::default() },
+        request,
+    )
 }
 
 /// Records a call that is refused before its message, which names the verb and the object, is read.
 pub(crate) fn record_failed_login(api: &Arc<Api>, request: &Request, status: &Status) {
-    let attributes = Attributes { verb: "post", path: request.uri().path(), ..Attributes::default() };
+    let attributes =
+        Attributes { verb: "post", path: request.uri().path(), ..Attributes::default() };
     if let Some(record) = Record::begin(api, None, attributes, request) {
         drop(record.respond(Err(status.clone())));
     }
@@ -65,6 +75,7 @@ fn refusal(response: &Response) -> Option<Status> {
         "4" => (504, StatusReason::Unknown),
         _ => (500, StatusReason::Unknown),
     };
-    let message = percent_decode_str(header::text(response.headers(), GRPC_MESSAGE)).decode_utf8_lossy();
+    let message =
+        percent_decode_str(header::text(response.headers(), GRPC_MESSAGE)).decode_utf8_lossy();
     Some(Status::new(code, reason, message))
 }

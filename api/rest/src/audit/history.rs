@@ -14,8 +14,8 @@ pub(super) fn detail(
     of_url: Attributes<'_>,
     query: &str,
 ) -> Option<(Detail, Option<ObjectReference>)> {
-    let [group, plural, namespace, name] =
-        &["group", "resource", "namespace", "name"].map(|name| parameter(query, name).unwrap_or_default());
+    let [group, plural, namespace, name] = &["group", "resource", "namespace", "name"]
+        .map(|name| parameter(query, name).unwrap_or_default());
     let verb = if of_url.verb == "get" && name.is_empty() { "list" } else { of_url.verb };
     let of_objects = Attributes { verb, group, plural, namespace, name, ..Attributes::default() };
     let detail = match plural.is_empty() {
@@ -23,7 +23,8 @@ pub(super) fn detail(
         false => policy.detail(sender, of_objects),
     };
     // No higher level: a page may hold the values of Secrets. The subresource tells a purge from a deletion.
-    let detail = Detail { level: Level::Metadata, ..detail.or_else(|| policy.detail(sender, of_url))? };
+    let detail =
+        Detail { level: Level::Metadata, ..detail.or_else(|| policy.detail(sender, of_url))? };
     Some((detail, ObjectReference::of(Attributes { subresource: "history", ..of_objects })))
 }
 
@@ -49,8 +50,11 @@ mod tests {
             (&after("verbs: [list]"), "resource=secrets&name=s", true),
             ("{level: Metadata, nonResourceURLs: ['/trireme/*']}", "resource=pods", true),
         ] {
-            let policy = format!("{{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{rules}]}}").parse().unwrap();
-            let of_url = Attributes { verb: "get", path: "/trireme/v1/history", ..Attributes::default() };
+            let policy = format!("{{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{rules}]}}")
+                .parse()
+                .unwrap();
+            let of_url =
+                Attributes { verb: "get", path: "/trireme/v1/history", ..Attributes::default() };
             let level = detail(&policy, None, of_url, query).map(|(detail, _)| detail.level);
             assert_eq!(level, is_recorded.then_some(Level::Metadata), "{rules} {query}");
         }

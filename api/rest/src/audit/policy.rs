@@ -81,15 +81,26 @@ impl FromStr for AuditPolicy {
 
 impl AuditPolicy {
     /// `None` when nothing is recorded.
-    pub(super) fn detail(&self, identity: Option<&Identity>, attributes: Attributes<'_>) -> Option<Detail> {
+    pub(super) fn detail(
+        &self,
+        identity: Option<&Identity>,
+        attributes: Attributes<'_>,
+    ) -> Option<Detail> {
         self.detail_by(self.rules.iter().find(|rule| rule.matches(identity, attributes))?)
     }
 
     /// The same for a request that reads all resources: it is recorded if a read of any of them may be.
-    pub(super) fn detail_of_all(&self, identity: Option<&Identity>, attributes: Attributes<'_>) -> Option<Detail> {
+    pub(super) fn detail_of_all(
+        &self,
+        identity: Option<&Identity>,
+        attributes: Attributes<'_>,
+    ) -> Option<Detail> {
         let decides = |rule: &&Rule| rule.resources.is_empty() || rule.level != Some(Level::None);
         self.detail_by(
-            self.rules.iter().filter(decides).find(|rule| rule.matches_but_for_resources(identity, attributes))?,
+            self.rules
+                .iter()
+                .filter(decides)
+                .find(|rule| rule.matches_but_for_resources(identity, attributes))?,
         )
     }
 
@@ -104,15 +115,22 @@ impl AuditPolicy {
 
 impl Rule {
     fn validate(&self) -> Result<(), &'static str> {
-        let is_path =
-            |path: &String| path == "*" || (path.starts_with('/') && !path.trim_end_matches('*').contains('*'));
+        let is_path = |path: &String| {
+            path == "*" || (path.starts_with('/') && !path.trim_end_matches('*').contains('*'))
+        };
         if self.level.is_none() {
             Err("level: Required value")
         } else if !self.paths.iter().all(is_path) {
             Err("nonResourceURLs: must begin with '/', and may have '*' at the end only")
         } else if !self.paths.is_empty() && self.is_about_resources() {
-            Err("nonResourceURLs: rules cannot apply to both regular resources and non-resource URLs")
-        } else if self.resources.iter().any(|some| some.resources.is_empty() && !some.resource_names.is_empty()) {
+            Err(
+                "nonResourceURLs: rules cannot apply to both regular resources and non-resource URLs",
+            )
+        } else if self
+            .resources
+            .iter()
+            .any(|some| some.resources.is_empty() && !some.resource_names.is_empty())
+        {
             Err("resources: using resourceNames requires at least one resource")
         } else {
             Ok(())
@@ -122,8 +140,12 @@ impl Rule {
     /// A rule for `apps/v1` would match nothing, and nobody would notice what is not audited.
     fn validate_groups(&self) -> Result<(), String> {
         for (index, GroupResources { group, .. }) in self.resources.iter().enumerate() {
-            if !matches!(group.as_str(), "" | "*") && !api_kinds::names::dns1123_subdomain(group).is_empty() {
-                return Err(format!("resources[{index}].group: Invalid value: {group:?}: a group, without a version"));
+            if !matches!(group.as_str(), "" | "*")
+                && !api_kinds::names::dns1123_subdomain(group).is_empty()
+            {
+                return Err(format!(
+                    "resources[{index}].group: Invalid value: {group:?}: a group, without a version"
+                ));
             }
         }
         Ok(())
@@ -134,11 +156,14 @@ impl Rule {
     }
 
     fn matches(&self, identity: Option<&Identity>, a: Attributes<'_>) -> bool {
-        self.matches_but_for_resources(identity, a) && any(&self.resources, |resources| resources.matches(a))
+        self.matches_but_for_resources(identity, a)
+            && any(&self.resources, |resources| resources.matches(a))
     }
 
     fn matches_but_for_resources(&self, identity: Option<&Identity>, a: Attributes<'_>) -> bool {
-        let is_member = |group: &String| identity.is_some_and(|identity| identity.all_groups().any(|own| own == group));
+        let is_member = |group: &String| {
+            identity.is_some_and(|identity| identity.all_groups().any(|own| own == group))
+        };
         any(&self.users, |user| identity.is_some_and(|identity| identity.user == *user))
             && any(&self.user_groups, is_member)
             && any(&self.verbs, |verb| verb == a.verb)
@@ -176,10 +201,18 @@ mod tests {
 
     #[test]
     fn a_rule_matches_when_all_its_lists_do() {
-        let asked =
-            Attributes { verb: "get", plural: "pods", subresource: "log", namespace: "a", ..Attributes::default() };
+        let asked = Attributes {
+            verb: "get",
+            plural: "pods",
+            subresource: "log",
+            namespace: "a",
+            ..Attributes::default()
+        };
         for (rule, matches) in [
-            ("users: [jane], userGroups: ['system:authenticated'], verbs: [get], namespaces: [a]", true),
+            (
+                "users: [jane], userGroups: ['system:authenticated'], verbs: [get], namespaces: [a]",
+                true,
+            ),
             ("users: [bob]", false),
             ("namespaces: ['']", false),
             ("nonResourceURLs: ['*']", false),
@@ -190,7 +223,11 @@ mod tests {
             ("resources: [{resources: [pods/log], resourceNames: [p]}]", false),
         ] {
             let policy = policy(&format!("level: Metadata, {rule}")).unwrap();
-            assert_eq!(policy.detail(Some(&Identity::new("jane", Vec::new())), asked).is_some(), matches, "{rule}");
+            assert_eq!(
+                policy.detail(Some(&Identity::new("jane", Vec::new())), asked).is_some(),
+                matches,
+                "{rule}"
+            );
         }
     }
 

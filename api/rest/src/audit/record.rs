@@ -63,8 +63,11 @@ impl Record {
             HISTORY_PATH => history::detail(policy, sender, a, query_of(request))?,
             _ => (policy.detail(sender, a)?, ObjectReference::of(a)),
         };
-        let header = |name| header::text(request.headers(), name).chars().take(HEADER_CHARS_MAX).collect::<String>();
-        let id = Some(header(AUDIT_ID)).filter(|id| !id.is_empty()).unwrap_or_else(|| api.config.uid());
+        let header = |name| {
+            header::text(request.headers(), name).chars().take(HEADER_CHARS_MAX).collect::<String>()
+        };
+        let id =
+            Some(header(AUDIT_ID)).filter(|id| !id.is_empty()).unwrap_or_else(|| api.config.uid());
         let uri = match query_of(request) {
             "" => request.uri().path().to_owned(),
             query => format!("{}?{query}", request.uri().path()),
@@ -112,9 +115,10 @@ impl Record {
 
     /// Records the object of a request, or of a creation at least its name; returns the request as it was.
     pub(crate) async fn read_request(&mut self, request: Request) -> Result<Request, Status> {
-        self.hides_message = self.is_about_secrets && !matches!(self.event.verb.as_str(), "get" | "list" | "watch");
-        let lacks_name =
-            self.event.verb == "create" && self.event.object_ref.as_ref().is_none_or(|of| of.name.is_none());
+        self.hides_message =
+            self.is_about_secrets && !matches!(self.event.verb.as_str(), "get" | "list" | "watch");
+        let lacks_name = self.event.verb == "create"
+            && self.event.object_ref.as_ref().is_none_or(|of| of.name.is_none());
         if !self.has_objects() || (self.detail.level < Level::Request && !lacks_name) {
             return Ok(request);
         }
@@ -122,8 +126,10 @@ impl Record {
         let body = RequestBody::read(Request::from_parts(parts.clone(), body)).await?;
         if let Some(object) = self.decode(&body) {
             if lacks_name && let Some(reference) = &mut self.event.object_ref {
-                reference.name =
-                    PartialObjectMetadata::of(&object).metadata().text(ObjectMeta::NAME).map(str::to_owned);
+                reference.name = PartialObjectMetadata::of(&object)
+                    .metadata()
+                    .text(ObjectMeta::NAME)
+                    .map(str::to_owned);
             }
             if self.detail.level >= Level::Request {
                 self.event.request_object = Some(object);
@@ -136,7 +142,8 @@ impl Record {
     pub(crate) fn respond(mut self, answer: Result<Response, Status>) -> Response {
         match &answer {
             Ok(response) => {
-                let status = typed!(meta::Status { metadata: {}, code: response.status().as_u16() });
+                let status =
+                    typed!(meta::Status { metadata: {}, code: response.status().as_u16() });
                 self.event.response_status = Some(status.into_json());
             }
             Err(status) => self.set_status(status),
@@ -148,7 +155,8 @@ impl Record {
         if self.is_long_running {
             self.write(Stage::ResponseStarted);
         } else if self.detail.level == Level::RequestResponse && self.has_objects() {
-            self.response = Some((header::text(response.headers(), CONTENT_TYPE).to_owned(), Vec::new()));
+            self.response =
+                Some((header::text(response.headers(), CONTENT_TYPE).to_owned(), Vec::new()));
         } else {
             return response;
         }
@@ -171,7 +179,8 @@ impl Record {
     }
 
     fn decode(&self, body: &RequestBody) -> Option<Value> {
-        let parsed = api_schema::parse::json(&body.bytes).ok().or_else(|| decode::body(body).ok())?;
+        let parsed =
+            api_schema::parse::json(&body.bytes).ok().or_else(|| decode::body(body).ok())?;
         let mut object = Some(parsed.value).filter(|object| !object.is_null())?;
         if self.detail.omit_managed_fields {
             // Every list has its items where a list of pods has them.
@@ -261,18 +270,24 @@ impl http_body::Body for RecordedBody {
 }
 
 fn remove_managed_fields(object: &mut Value) {
-    if let Some(metadata) = PartialObjectMetadata::of_mut(object).get_mut(PartialObjectMetadata::METADATA) {
+    if let Some(metadata) =
+        PartialObjectMetadata::of_mut(object).get_mut(PartialObjectMetadata::METADATA)
+    {
         metadata.remove(ObjectMeta::MANAGED_FIELDS);
     }
 }
 
 /// What proxies claim, and last the address of the connection.
 fn source_addresses(request: &Request) -> Vec<String> {
-    let lists =
-        ["x-forwarded-for", "x-real-ip"].map(|name| header::text(request.headers(), HeaderName::from_static(name)));
-    let claimed = lists.iter().flat_map(|list| list.split(',')).filter_map(|item| item.trim().parse::<IpAddr>().ok());
+    let lists = ["x-forwarded-for", "x-real-ip"]
+        .map(|name| header::text(request.headers(), HeaderName::from_static(name)));
+    let claimed = lists
+        .iter()
+        .flat_map(|list| list.split(','))
+        .filter_map(|item| item.trim().parse::<IpAddr>().ok());
     let connected = request.extensions().get::<SocketAddr>().map(SocketAddr::ip);
-    let mut addresses: Vec<String> = claimed.chain(connected).map(|address| address.to_string()).collect();
+    let mut addresses: Vec<String> =
+        claimed.chain(connected).map(|address| address.to_string()).collect();
     addresses.dedup();
     addresses
 }

@@ -26,12 +26,17 @@ pub(super) fn enqueue(api: &Arc<Api>, event: String) {
 impl Api {
     /// Sends all audit events that wait for the webhook.
     pub async fn flush_audit(&self) {
-        let Some(target) = self.config.access.audit.as_ref().and_then(|audit| audit.webhook.as_ref()) else { return };
+        let Some(target) =
+            self.config.access.audit.as_ref().and_then(|audit| audit.webhook.as_ref())
+        else {
+            return;
+        };
         let _sending = self.audit.sending.lock().await;
         while let Some(batch) = self.audit.batch() {
             let items = batch.join(",");
-            let list =
-                format!(r#"{{"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{{}},"items":[{items}]}}"#);
+            let list = format!(
+                r#"{{"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{{}},"items":[{items}]}}"#
+            );
             if let Err(error) = webhook::post(self, target, list.as_bytes()).await {
                 self.metrics.access.audit_events_lost("webhook", batch.len() as u64, &error);
             }

@@ -13,7 +13,8 @@ pub(crate) async fn authenticate(
     audiences: &[String],
     barrier: &mut ReadBarrier,
 ) -> Result<Bearer, TokenError> {
-    let mut check = TokenCheck { api, token, fingerprint: fingerprint(token.as_bytes()), audiences, barrier };
+    let mut check =
+        TokenCheck { api, token, fingerprint: fingerprint(token.as_bytes()), audiences, barrier };
     if let Some(identity) = api.config.access.static_tokens.get(&check.fingerprint) {
         return check.accept_for_api(identity.clone().without_member_groups());
     }

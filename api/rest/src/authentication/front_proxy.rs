@@ -14,10 +14,18 @@ pub struct FrontProxy;
 pub(super) fn identity(names: &RequestHeaders, headers: &HeaderMap) -> Option<Identity> {
     let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
     let values = |names: &[HeaderName]| -> Vec<String> {
-        names.iter().flat_map(|name| headers.get_all(name)).filter(|value| !value.is_empty()).map(text).collect()
+        names
+            .iter()
+            .flat_map(|name| headers.get_all(name))
+            .filter(|value| !value.is_empty())
+            .map(text)
+            .collect()
     };
     let extra = headers.iter().filter_map(|(name, value)| {
-        let key = names.extra_prefixes.iter().find_map(|prefix| name.as_str().strip_prefix(prefix.as_str()))?;
+        let key = names
+            .extra_prefixes
+            .iter()
+            .find_map(|prefix| name.as_str().strip_prefix(prefix.as_str()))?;
         Some((percent_decode_str(key).decode_utf8_lossy().into_owned(), text(value)))
     });
     let user = values(&names.username).into_iter().next()?;

@@ -28,7 +28,8 @@ struct ImpersonationRequest {
 
 impl ImpersonationRequest {
     fn read(headers: &HeaderMap) -> Self {
-        let text = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
+        let text =
+            |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
         let one = |name: HeaderName| headers.get(name).map(text).unwrap_or_default();
         let mut extra: Vec<(String, String)> = headers
             .iter()
@@ -37,17 +38,26 @@ impl ImpersonationRequest {
             .collect();
         // A stable sort: values of one key keep their order.
         extra.sort_by(|a, b| a.0.cmp(&b.0));
-        Self { user: one(USER), groups: headers.get_all(GROUP).iter().map(text).collect(), extra, uid: one(UID) }
+        Self {
+            user: one(USER),
+            groups: headers.get_all(GROUP).iter().map(text).collect(),
+            extra,
+            uid: one(UID),
+        }
     }
 
     fn is_empty(&self) -> bool {
-        self.user.is_empty() && self.groups.is_empty() && self.extra.is_empty() && self.uid.is_empty()
+        self.user.is_empty()
+            && self.groups.is_empty()
+            && self.extra.is_empty()
+            && self.uid.is_empty()
     }
 
     /// Namespace and name, when the user is a ServiceAccount.
     fn account(&self) -> Option<(&str, &str)> {
         let (namespace, name) = self.user.strip_prefix(ACCOUNT)?.split_once(':')?;
-        (!namespace.is_empty() && !name.is_empty() && !name.contains(':')).then_some((namespace, name))
+        (!namespace.is_empty() && !name.is_empty() && !name.contains(':'))
+            .then_some((namespace, name))
     }
 
     /// Everything that the sender must be allowed to impersonate.
@@ -66,7 +76,11 @@ impl ImpersonationRequest {
             None => of("", "users", "", "", &self.user),
         }];
         all.extend(self.groups.iter().map(|group| of("", "groups", "", "", group)));
-        all.extend(self.extra.iter().map(|(key, value)| of("authentication.k8s.io", "userextras", key, "", value)));
+        all.extend(
+            self.extra
+                .iter()
+                .map(|(key, value)| of("authentication.k8s.io", "userextras", key, "", value)),
+        );
         if !self.uid.is_empty() {
             all.push(of("authentication.k8s.io", "uids", "", "", &self.uid));
         }
@@ -79,21 +93,30 @@ impl ImpersonationRequest {
             let shown: Vec<String> = values.into_iter().map(|value| format!("{value:?}")).collect();
             format!("[]string{{{}}}", shown.join(", "))
         };
-        let groups =
-            if self.groups.is_empty() { "[]string(nil)".to_owned() } else { list(self.groups.iter().collect()) };
+        let groups = if self.groups.is_empty() {
+            "[]string(nil)".to_owned()
+        } else {
+            list(self.groups.iter().collect())
+        };
         let of_key = |same: &[(String, String)]| {
             format!("{:?}:{}", same[0].0, list(same.iter().map(|(_, value)| value).collect()))
         };
         let extra: Vec<String> = self.extra.chunk_by(|a, b| a.0 == b.0).map(of_key).collect();
-        let extra = if extra.is_empty() { "(nil)".to_owned() } else { format!("{{{}}}", extra.join(", ")) };
+        let extra =
+            if extra.is_empty() { "(nil)".to_owned() } else { format!("{{{}}}", extra.join(", ")) };
         let uid = &self.uid;
-        format!("&user.DefaultInfo{{Name:\"\", UID:{uid:?}, Groups:{groups}, Extra:map[string][]string{extra}}}")
+        format!(
+            "&user.DefaultInfo{{Name:\"\", UID:{uid:?}, Groups:{groups}, Extra:map[string][]string{extra}}}"
+        )
     }
 
     fn into_identity(self) -> Identity {
         let mut groups = self.groups.clone();
         if let Some((namespace, _)) = self.account().filter(|_| groups.is_empty()) {
-            groups = vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
+            groups = vec![
+                "system:serviceaccounts".to_owned(),
+                format!("system:serviceaccounts:{namespace}"),
+            ];
         }
         let is_said = groups.iter().any(|group| group == AUTHENTICATED || group == UNAUTHENTICATED);
         if self.user == ANONYMOUS {
@@ -103,8 +126,15 @@ impl ImpersonationRequest {
         } else if !is_said {
             groups.push(AUTHENTICATED.to_owned());
         }
-        Identity { is_built_in: false, user: self.user, groups, uid: self.uid, extra: self.extra, has_all_groups: true }
-            .without_member_groups()
+        Identity {
+            is_built_in: false,
+            user: self.user,
+            groups,
+            uid: self.uid,
+            extra: self.extra,
+            has_all_groups: true,
+        }
+        .without_member_groups()
     }
 }
 
@@ -126,7 +156,10 @@ pub(crate) async fn impersonate(
 }
 
 /// As [`impersonate`], for administrators only.
-pub(super) fn impersonate_without_rbac(sender: &Identity, headers: &mut HeaderMap) -> Result<Option<Identity>, Status> {
+pub(super) fn impersonate_without_rbac(
+    sender: &Identity,
+    headers: &mut HeaderMap,
+) -> Result<Option<Identity>, Status> {
     match take(headers)? {
         Some(requested) if !sender.is_administrator() => {
             Err(authorization::forbidden(sender, requested.impersonated()[0], ""))
@@ -146,7 +179,8 @@ fn take(headers: &mut HeaderMap) -> Result<Option<ImpersonationRequest>, Status>
         headers.remove(name);
     }
     if requested.user.is_empty() && !requested.is_empty() {
-        let message = format!("requested {} without impersonating a user name", requested.as_go_text());
+        let message =
+            format!("requested {} without impersonating a user name", requested.as_go_text());
         return Err(Status::bad_request(message));
     }
     Ok(Some(requested).filter(|requested| !requested.is_empty()))

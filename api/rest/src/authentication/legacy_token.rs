@@ -23,7 +23,13 @@ const ACCOUNT_UID: &str = "kubernetes.io/serviceaccount/service-account.uid";
 
 impl Api {
     /// A token of an account for `data.token` of a Secret, in base64.
-    pub fn token_for_secret(&self, namespace: &str, secret: &str, account: &str, account_uid: &str) -> String {
+    pub fn token_for_secret(
+        &self,
+        namespace: &str,
+        secret: &str,
+        account: &str,
+        account_uid: &str,
+    ) -> String {
         let claims = json!({
             "iss": ISSUER, NAMESPACE: namespace, SECRET_NAME: secret, ACCOUNT_NAME: account, ACCOUNT_UID: account_uid,
             "sub": format!("system:serviceaccount:{namespace}:{account}"),
@@ -33,7 +39,8 @@ impl Api {
 }
 
 pub(super) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, TokenError> {
-    let claims = jwt::open(&*check.api.config.tokens, check.token).filter(|claims| claims["iss"] == ISSUER);
+    let claims =
+        jwt::open(&*check.api.config.tokens, check.token).filter(|claims| claims["iss"] == ISSUER);
     let claims = claims.ok_or(TokenError::Foreign)?;
     let [namespace, secret, account, uid] =
         [NAMESPACE, SECRET_NAME, ACCOUNT_NAME, ACCOUNT_UID].map(|name| text(&claims, name));

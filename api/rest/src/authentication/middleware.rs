@@ -22,17 +22,25 @@ use crate::{Api, Identity, Status, StatusReason};
 ///
 /// # Errors
 /// When a token cannot be checked, or an impersonation is not allowed.
-pub async fn identified(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Result<Response, Status> {
-    let mut barrier = ReadBarrier::new(Freshness::BestEffort, Instant::now() + api.config.request_timeout);
+pub async fn identified(
+    State(api): State<Arc<Api>>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Status> {
+    let mut barrier =
+        ReadBarrier::new(Freshness::BestEffort, Instant::now() + api.config.request_timeout);
     let sender = match authenticate(&api, &mut request, &mut barrier).await {
         Err(status) if status.reason == StatusReason::Unauthorized => Ok(None),
         other => other,
     };
-    let Some(mut record) = grpc_call::begin(&api, sender.as_ref().ok().and_then(Option::as_ref), &request) else {
+    let Some(mut record) =
+        grpc_call::begin(&api, sender.as_ref().ok().and_then(Option::as_ref), &request)
+    else {
         return serve(api, sender?, barrier.deadline, None, request, next).await;
     };
     let own = record.annotations.clone();
-    let serving = async { serve(api, sender?, barrier.deadline, Some(&mut record), request, next).await };
+    let serving =
+        async { serve(api, sender?, barrier.deadline, Some(&mut record), request, next).await };
     let answer = Box::pin(annotations::CURRENT.scope(own, serving)).await;
     Ok(grpc_call::end(*record, answer))
 }
@@ -73,8 +81,10 @@ impl Api {
     ) -> Result<(Request, Reservation), Status> {
         let mut barrier = ReadBarrier::new(Freshness::Linearizable, deadline);
         let sender = authenticate(self, &mut request, &mut barrier).await.and_then(|sender| {
-            let is_open =
-                || self.config.access.anonymous && with_policy(self, |rbac| rbac.opens_objects_to_anonymous());
+            let is_open = || {
+                self.config.access.anonymous
+                    && with_policy(self, |rbac| rbac.opens_objects_to_anonymous())
+            };
             if sender.is_some() || is_open() { Ok(sender) } else { Err(Status::unauthorized()) }
         });
         let sender = sender.inspect_err(|status| {

@@ -26,14 +26,17 @@ pub(crate) async fn authenticate(
     request: &mut Request,
     barrier: &mut ReadBarrier,
 ) -> Result<Option<Identity>, Status> {
-    let token = take_header_token(request.headers_mut()).or(take_protocol_token(request.headers_mut()));
+    let token =
+        take_header_token(request.headers_mut()).or(take_protocol_token(request.headers_mut()));
     if let Some(expiry) = request.extensions().get() {
         api.metrics.access.certificate(*expiry, api.now_us());
     }
     let proxy = request.extensions().get::<FrontProxy>();
-    let proxied = proxy.and_then(|_| front_proxy::identity(&api.config.access.request_headers, request.headers()));
-    if let Some(identity) =
-        proxied.map(Identity::without_member_groups).or(request.extensions_mut().remove::<Identity>())
+    let proxied = proxy
+        .and_then(|_| front_proxy::identity(&api.config.access.request_headers, request.headers()));
+    if let Some(identity) = proxied
+        .map(Identity::without_member_groups)
+        .or(request.extensions_mut().remove::<Identity>())
     {
         return Ok(Some(identity));
     }
@@ -45,7 +48,11 @@ pub(crate) async fn authenticate(
 ///
 /// # Errors
 /// As [`authenticate`].
-pub(crate) async fn authenticate_token(api: &Api, token: &str, barrier: &mut ReadBarrier) -> Result<Identity, Status> {
+pub(crate) async fn authenticate_token(
+    api: &Api,
+    token: &str,
+    barrier: &mut ReadBarrier,
+) -> Result<Identity, Status> {
     match Box::pin(bearer_token::authenticate(api, token, &[], barrier)).await {
         Ok((identity, _)) => Ok(identity),
         Err(TokenError::Unverifiable(error)) => Err(Status::authenticating(&error)),
@@ -64,10 +71,14 @@ fn take_header_token(headers: &mut HeaderMap) -> Option<String> {
 }
 
 fn take_protocol_token(headers: &mut HeaderMap) -> Option<String> {
-    let lists = headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|value| value.to_str().ok());
-    let (tokens, others): (Vec<&str>, Vec<&str>) =
-        lists.flat_map(|list| list.split(',')).map(str::trim).partition(|name| name.starts_with(TOKEN_PROTOCOL));
-    let token = URL_SAFE_NO_PAD.decode(tokens.first()?.strip_prefix(TOKEN_PROTOCOL)?).unwrap_or_default();
+    let lists =
+        headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|value| value.to_str().ok());
+    let (tokens, others): (Vec<&str>, Vec<&str>) = lists
+        .flat_map(|list| list.split(','))
+        .map(str::trim)
+        .partition(|name| name.starts_with(TOKEN_PROTOCOL));
+    let token =
+        URL_SAFE_NO_PAD.decode(tokens.first()?.strip_prefix(TOKEN_PROTOCOL)?).unwrap_or_default();
     headers.insert(SEC_WEBSOCKET_PROTOCOL, others.join(", ").try_into().ok()?);
     Some(String::from_utf8_lossy(&token).into_owned())
 }

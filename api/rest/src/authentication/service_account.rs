@@ -37,7 +37,9 @@ pub(super) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, T
         attempt.rest_on_token(check.token, objects.into_iter());
         return Ok((identity(&claims), audiences));
     }
-    let found = check.look_up(|snapshot| bound_objects(snapshot, &claims, now_s).map(|_| identity(&claims))).await?;
+    let found = check
+        .look_up(|snapshot| bound_objects(snapshot, &claims, now_s).map(|_| identity(&claims)))
+        .await?;
     Ok((found.ok_or(TokenError::Invalidated)?, audiences))
 }
 
@@ -51,7 +53,11 @@ fn verified_claims(check: &TokenCheck<'_>) -> Option<Arc<Claims>> {
 }
 
 /// The objects that a token is bound to; `None` unless all of them still exist.
-fn bound_objects<'a>(snapshot: &'a Snapshot, claims: &Claims, now_s: i64) -> Option<Vec<&'a Entry>> {
+fn bound_objects<'a>(
+    snapshot: &'a Snapshot,
+    claims: &Claims,
+    now_s: i64,
+) -> Option<Vec<&'a Entry>> {
     let existing = |(kind, wanted): (&Kind, &Reference)| {
         let entry = snapshot.get(kind.key(&claims.namespace, &wanted.name).as_bytes())?;
         let metadata = &cached_forms::decoded(entry)["metadata"];
@@ -65,16 +71,26 @@ fn bound_objects<'a>(snapshot: &'a Snapshot, claims: &Claims, now_s: i64) -> Opt
         (&SECRET, claims.secret.as_ref()),
         (&NODE, claims.node.as_ref().filter(|_| claims.pod.is_none())),
     ];
-    references.into_iter().filter_map(|(kind, reference)| Some((kind, reference?))).map(existing).collect()
+    references
+        .into_iter()
+        .filter_map(|(kind, reference)| Some((kind, reference?)))
+        .map(existing)
+        .collect()
 }
 
 fn identity(claims: &Claims) -> Identity {
-    let mut extra = vec![("authentication.kubernetes.io/credential-id".to_owned(), format!("JTI={}", claims.id))];
+    let mut extra = vec![(
+        "authentication.kubernetes.io/credential-id".to_owned(),
+        format!("JTI={}", claims.id),
+    )];
     for (what, reference) in [("pod", &claims.pod), ("node", &claims.node)] {
         if let Some(Reference { name, uid }) = reference {
             extra.push((format!("authentication.kubernetes.io/{what}-name"), name.clone()));
             extra.push((format!("authentication.kubernetes.io/{what}-uid"), uid.clone()));
         }
     }
-    Identity { extra, ..Identity::of_account(&claims.namespace, &claims.account.name, &claims.account.uid) }
+    Identity {
+        extra,
+        ..Identity::of_account(&claims.namespace, &claims.account.name, &claims.account.uid)
+    }
 }

@@ -24,17 +24,29 @@ impl FromStr for StaticTokens {
         for (line, number) in file.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty()) {
             let columns = columns(line).map_err(|fault| format!("line {number} has {fault}"))?;
             let [token, user, uid, rest @ ..] = &columns[..] else {
-                return Err(format!("line {number} must have at least 3 columns (token, user name, user uid)"));
+                return Err(format!(
+                    "line {number} must have at least 3 columns (token, user name, user uid)"
+                ));
             };
             if token.is_empty() {
-                tracing::warn!(line = number, "a line of the token file has no token, and is skipped");
+                tracing::warn!(
+                    line = number,
+                    "a line of the token file has no token, and is skipped"
+                );
                 continue;
             }
             if user.is_empty() {
                 return Err(format!("line {number} has an empty user name"));
             }
-            let groups = rest.iter().take(1).flat_map(|list| list.split(',')).filter(|group| !group.is_empty());
-            let identity = Identity { uid: uid.clone(), ..Identity::new(user, groups.map(str::to_owned).collect()) };
+            let groups = rest
+                .iter()
+                .take(1)
+                .flat_map(|list| list.split(','))
+                .filter(|group| !group.is_empty());
+            let identity = Identity {
+                uid: uid.clone(),
+                ..Identity::new(user, groups.map(str::to_owned).collect())
+            };
             tokens.insert(fingerprint(token.as_bytes()), identity);
         }
         Ok(Self(tokens))
@@ -48,9 +60,16 @@ fn columns(line: &str) -> Result<Vec<String>, String> {
     while let Some(character) = characters.next() {
         match character {
             '"' if is_quoted && characters.next_if_eq(&'"').is_some() => column.push('"'),
-            '"' if is_quoted && characters.peek().is_none_or(|next| *next == ',') => is_quoted = false,
+            '"' if is_quoted && characters.peek().is_none_or(|next| *next == ',') => {
+                is_quoted = false
+            }
             '"' if !is_quoted && column.is_empty() => is_quoted = true,
-            '"' => return Err(format!("a quote inside column {}: is there a space beside it?", columns.len() + 1)),
+            '"' => {
+                return Err(format!(
+                    "a quote inside column {}: is there a space beside it?",
+                    columns.len() + 1
+                ));
+            }
             ',' if !is_quoted => columns.push(std::mem::take(&mut column)),
             _ => column.push(character),
         }
@@ -65,7 +84,9 @@ mod tests {
 
     #[test]
     fn a_bad_line_is_named_without_its_token() {
-        for file in ["\nsecret,jane", "\nsecret,jane,1,\"a", "\nsecret,jane,1, \"a,b\"", "\nsecret,,1"] {
+        for file in
+            ["\nsecret,jane", "\nsecret,jane,1,\"a", "\nsecret,jane,1, \"a,b\"", "\nsecret,,1"]
+        {
             let error = file.parse::<StaticTokens>().err().unwrap();
             assert!(error.starts_with("line 2") && !error.contains("secret"), "{error}");
         }

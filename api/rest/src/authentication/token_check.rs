@@ -43,7 +43,10 @@ pub(super) struct TokenCheck<'a> {
 
 impl TokenCheck<'_> {
     /// Looks for what makes the token valid, in a state that is current enough for either answer.
-    pub(super) async fn look_up<T>(&mut self, find: impl Fn(&Snapshot) -> Option<T>) -> Result<Option<T>, ReadError> {
+    pub(super) async fn look_up<T>(
+        &mut self,
+        find: impl Fn(&Snapshot) -> Option<T>,
+    ) -> Result<Option<T>, ReadError> {
         self.barrier.before_allowing(self.api).await?;
         if let Some(found) = find(&self.api.store.snapshot()) {
             return Ok(Some(found));
@@ -53,9 +56,14 @@ impl TokenCheck<'_> {
     }
 
     /// Those audiences of a token that are wanted.
-    pub(super) fn shared_audiences(&self, found: &[String], of_api: &[String]) -> Result<Vec<String>, TokenError> {
+    pub(super) fn shared_audiences(
+        &self,
+        found: &[String],
+        of_api: &[String],
+    ) -> Result<Vec<String>, TokenError> {
         let wanted = if self.audiences.is_empty() { of_api } else { self.audiences };
-        let shared: Vec<String> = wanted.iter().filter(|wanted| found.contains(wanted)).cloned().collect();
+        let shared: Vec<String> =
+            wanted.iter().filter(|wanted| found.contains(wanted)).cloned().collect();
         if shared.is_empty() {
             return Err(TokenError::Audience { found: found.to_vec(), wanted: wanted.to_vec() });
         }

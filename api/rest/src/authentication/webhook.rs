@@ -18,7 +18,8 @@ pub(super) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, T
         kind: "TokenReview",
         spec: { token: check.token, audiences: wanted },
     });
-    let (asked, verdict) = ((asked, &check.api.authentication.reviews), TokenReviewStatus::AUTHENTICATED.name());
+    let (asked, verdict) =
+        ((asked, &check.api.authentication.reviews), TokenReviewStatus::AUTHENTICATED.name());
     let status = webhook::review(check.api, asked, review.json(), verdict, check.barrier.deadline)
         .await
         .map(TokenReviewStatus::from_json)
@@ -34,6 +35,7 @@ pub(super) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, T
     }
     let found: Vec<String> = texts(status.audiences()).collect();
     // A webhook that knows nothing of audiences vouches for those of the API.
-    let audiences = check.shared_audiences(if found.is_empty() { &of_api } else { &found }, &of_api)?;
+    let audiences =
+        check.shared_audiences(if found.is_empty() { &of_api } else { &found }, &of_api)?;
     Ok((Identity::described_by(user, status.user().json()), audiences))
 }

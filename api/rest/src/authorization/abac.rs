@@ -41,9 +41,14 @@ impl FromStr for AbacPolicy {
             config_file::of_kind(document, &[("abac.authorization.kubernetes.io", "Policy")])
                 .map(|line: Line| line.spec)
         };
-        let lines = file.lines().map(str::trim).zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
-        let rules =
-            lines.map(|(line, number): (_, usize)| rule(line).map_err(|fault| format!("line {number}: {fault}")));
+        let lines = file
+            .lines()
+            .map(str::trim)
+            .zip(1..)
+            .filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
+        let rules = lines.map(|(line, number): (_, usize)| {
+            rule(line).map_err(|fault| format!("line {number}: {fault}"))
+        });
         rules.collect::<Result<_, _>>().map(Self)
     }
 }
@@ -65,7 +70,9 @@ impl Rule {
         match (self.user.as_str(), self.group.as_str()) {
             ("*", _) | (_, "*") => is_in(AUTHENTICATED),
             ("", "") => false,
-            (user, group) => (user.is_empty() || user == identity.user) && (group.is_empty() || is_in(group)),
+            (user, group) => {
+                (user.is_empty() || user == identity.user) && (group.is_empty() || is_in(group))
+            }
         }
     }
 
@@ -78,8 +85,12 @@ impl Rule {
             return self.non_resource_path == asked.path
                 || (prefix != self.non_resource_path && asked.path.starts_with(prefix));
         }
-        [(&self.namespace, asked.namespace), (&self.resource, asked.plural), (&self.api_group, asked.group)]
-            .into_iter()
-            .all(|(own, asked)| own == "*" || own == asked)
+        [
+            (&self.namespace, asked.namespace),
+            (&self.resource, asked.plural),
+            (&self.api_group, asked.group),
+        ]
+        .into_iter()
+        .all(|(own, asked)| own == "*" || own == asked)
     }
 }

@@ -21,7 +21,13 @@ pub(crate) struct Attributes<'a> {
 
 impl<'a> Attributes<'a> {
     /// The attributes of a request for a kind.
-    pub(crate) fn of_kind(verb: &'a str, kind: &Kind, subresource: &'a str, namespace: &'a str, name: &'a str) -> Self {
+    pub(crate) fn of_kind(
+        verb: &'a str,
+        kind: &Kind,
+        subresource: &'a str,
+        namespace: &'a str,
+        name: &'a str,
+    ) -> Self {
         let (group, version, plural) = (kind.group, kind.version, kind.plural);
         Self { verb, group, version, plural, subresource, namespace, name, ..Self::default() }
     }
@@ -42,7 +48,8 @@ impl<'a> Attributes<'a> {
 
     /// Whether the response is a stream without an end of its own.
     pub(crate) fn is_long_running(&self) -> bool {
-        self.verb == "watch" || matches!(self.subresource, "attach" | "exec" | "log" | "portforward" | "proxy")
+        self.verb == "watch"
+            || matches!(self.subresource, "attach" | "exec" | "log" | "portforward" | "proxy")
     }
 
     /// Whether `pods` or `pods/log` is exactly the resource with its subresource.

@@ -38,10 +38,13 @@ impl Authorizer {
             "AlwaysDeny" => Ok(Self::AlwaysDeny),
             "Node" => Ok(Self::Node),
             "RBAC" => Ok(Self::Rbac),
-            "ABAC" => {
-                policy.cloned().map(Self::Abac).ok_or_else(|| "ABAC needs --authorization-policy-file".to_owned())
-            }
-            _ => Err(format!("{mode:?} is none of AlwaysAllow, AlwaysDeny, ABAC, Webhook, RBAC, Node")),
+            "ABAC" => policy
+                .cloned()
+                .map(Self::Abac)
+                .ok_or_else(|| "ABAC needs --authorization-policy-file".to_owned()),
+            _ => Err(format!(
+                "{mode:?} is none of AlwaysAllow, AlwaysDeny, ABAC, Webhook, RBAC, Node"
+            )),
         }
     }
 
@@ -119,13 +122,16 @@ impl Authorizers {
     /// As in kube-apiserver, webhooks come and go, and other authorizers only change their places.
     pub fn replace(&self, chain: Vec<Authorizer>) -> Result<(), String> {
         let modes = |chain: &[Authorizer]| {
-            let mut modes: Vec<_> = chain.iter().map(Authorizer::mode).filter(|mode| *mode != "Webhook").collect();
+            let mut modes: Vec<_> =
+                chain.iter().map(Authorizer::mode).filter(|mode| *mode != "Webhook").collect();
             modes.sort_unstable();
             modes
         };
         let known = modes(&self.current());
         if modes(&chain) != known {
-            return Err(format!("authorizers: types other than Webhook must stay {known:?} until a restart"));
+            return Err(format!(
+                "authorizers: types other than Webhook must stay {known:?} until a restart"
+            ));
         }
         *self.0.write() = chain.into();
         Ok(())

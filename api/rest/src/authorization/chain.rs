@@ -13,14 +13,21 @@ use crate::request::Context;
 use crate::{Api, Identity, Status};
 
 /// Whether it is allowed whatever is stored: such a request needs no index and no read barrier.
-pub(crate) fn is_always_allowed(api: &Api, identity: &Identity, attributes: Attributes<'_>) -> bool {
+pub(crate) fn is_always_allowed(
+    api: &Api,
+    identity: &Identity,
+    attributes: Attributes<'_>,
+) -> bool {
     let allows = |authorizer: &Authorizer| match authorizer {
-        Authorizer::Node => identity.node().is_some_and(|name| node::always_allows(name, attributes)),
+        Authorizer::Node => {
+            identity.node().is_some_and(|name| node::always_allows(name, attributes))
+        }
         other => matches!(other, Authorizer::AlwaysAllow),
     };
     // Only a webhook can deny what a later authorizer allows.
     let cannot_deny = |authorizer: &&Authorizer| !matches!(authorizer, Authorizer::Webhook(_));
-    identity.is_administrator() || api.config.access.authorizers.current().iter().take_while(cannot_deny).any(allows)
+    identity.is_administrator()
+        || api.config.access.authorizers.current().iter().take_while(cannot_deny).any(allows)
 }
 
 /// Calls a function with RBAC at this member's latest state.
@@ -29,12 +36,19 @@ pub(crate) fn with_policy<T>(api: &Api, read: impl FnOnce(Rbac<'_>) -> T) -> T {
 }
 
 /// The decision of one authorizer by this member's state. A webhook is not asked, and has no opinion.
-fn decide_locally(api: &Api, authorizer: &Authorizer, identity: &Identity, attributes: Attributes<'_>) -> Decision {
+fn decide_locally(
+    api: &Api,
+    authorizer: &Authorizer,
+    identity: &Identity,
+    attributes: Attributes<'_>,
+) -> Decision {
     match authorizer {
         Authorizer::AlwaysAllow => Decision::allow(""),
         Authorizer::AlwaysDeny => Decision::no_opinion("Everything is forbidden."),
         Authorizer::Node => {
-            let of_node = |name| node::decide(&api.authorization.graph, &api.store.snapshot(), name, attributes);
+            let of_node = |name| {
+                node::decide(&api.authorization.graph, &api.store.snapshot(), name, attributes)
+            };
             identity.node().map(of_node).unwrap_or_default()
         }
         Authorizer::Rbac => with_policy(api, |rbac| rbac.decide(identity, attributes)),
@@ -49,13 +63,19 @@ pub(crate) fn decide(api: &Api, identity: &Identity, attributes: Attributes<'_>)
     if identity.is_in(MASTERS) {
         return Decision::allow("");
     }
-    api.config.access.authorizers.current().iter().fold(Decision::default(), |so_far, authorizer| {
-        if so_far.is_final() {
-            so_far
-        } else {
-            so_far.followed_by(authorizer.name(), decide_locally(api, authorizer, identity, attributes))
-        }
-    })
+    api.config.access.authorizers.current().iter().fold(
+        Decision::default(),
+        |so_far, authorizer| {
+            if so_far.is_final() {
+                so_far
+            } else {
+                so_far.followed_by(
+                    authorizer.name(),
+                    decide_locally(api, authorizer, identity, attributes),
+                )
+            }
+        },
+    )
 }
 
 /// Whether [`decide`] allows it.
@@ -76,7 +96,9 @@ pub(crate) async fn authorize(
     let (chain, mut decision) = (api.config.access.authorizers.current(), Decision::default());
     for authorizer in chain.iter() {
         let next = match authorizer {
-            Authorizer::Webhook(asked) => Box::pin(webhook::decide(api, asked, identity, attributes, deadline)).await,
+            Authorizer::Webhook(asked) => {
+                Box::pin(webhook::decide(api, asked, identity, attributes, deadline)).await
+            }
             local => decide_locally(api, local, identity, attributes),
         };
         decision = decision.followed_by(authorizer.name(), next);
@@ -109,7 +131,11 @@ pub(crate) async fn authorize_request(
 pub(crate) async fn check_creation(api: &Api, context: &Context, name: &str) -> Result<(), Status> {
     let attributes = Attributes::of_kind("create", context.kind, "", &context.namespace, name);
     let decision = authorize(api, &context.identity, attributes, context.deadline).await;
-    if decision.allowed { Ok(()) } else { Err(forbidden(&context.identity, attributes, &decision.reason)) }
+    if decision.allowed {
+        Ok(())
+    } else {
+        Err(forbidden(&context.identity, attributes, &decision.reason))
+    }
 }
 
 /// The refusal, in Kubernetes' words.
@@ -118,9 +144,12 @@ pub(crate) fn forbidden(identity: &Identity, attributes: Attributes<'_>, reason:
     let user = &identity.user;
     let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
     if !attributes.is_resource() {
-        return Status::not_authorized(format!("forbidden: User {user:?} cannot {verb} path {path:?}{reason}"));
+        return Status::not_authorized(format!(
+            "forbidden: User {user:?} cannot {verb} path {path:?}{reason}"
+        ));
     }
-    let resource = if subresource.is_empty() { plural.to_owned() } else { format!("{plural}/{subresource}") };
+    let resource =
+        if subresource.is_empty() { plural.to_owned() } else { format!("{plural}/{subresource}") };
     let dotted = if group.is_empty() { plural.to_owned() } else { format!("{plural}.{group}") };
     let named = if name.is_empty() { dotted } else { format!("{dotted} {name:?}") };
     let scope = match namespace {
@@ -135,8 +164,11 @@ pub(crate) fn forbidden(identity: &Identity, attributes: Attributes<'_>, reason:
 impl Api {
     /// Whether a user may get a path that is served beside the API, such as `/metrics`.
     pub async fn may_get(&self, identity: &Identity, path: &str) -> bool {
-        let mut barrier = ReadBarrier::new(Freshness::BestEffort, Instant::now() + self.config.request_timeout);
+        let mut barrier =
+            ReadBarrier::new(Freshness::BestEffort, Instant::now() + self.config.request_timeout);
         let attributes = Attributes { verb: "get", path, ..Attributes::default() };
-        authorize_request(self, identity, attributes, &mut barrier).await.is_ok_and(|decision| decision.allowed)
+        authorize_request(self, identity, attributes, &mut barrier)
+            .await
+            .is_ok_and(|decision| decision.allowed)
     }
 }

@@ -88,13 +88,20 @@ pub fn read_authorizers(
     files: &dyn ConfigFiles,
 ) -> Result<Vec<Authorizer>, String> {
     config_file::read(file, |document| {
-        let Configuration { authorizers } =
-            config_file::of_kind(document, &[("apiserver.config.k8s.io", "AuthorizationConfiguration")])?;
+        let Configuration { authorizers } = config_file::of_kind(
+            document,
+            &[("apiserver.config.k8s.io", "AuthorizationConfiguration")],
+        )?;
         if authorizers.is_empty() {
-            return Err("authorizers: Required value: at least one authorization mode must be defined".to_owned());
+            return Err(
+                "authorizers: Required value: at least one authorization mode must be defined"
+                    .to_owned(),
+            );
         }
         let build = |(index, entry): (usize, &Entry)| {
-            entry.build(&authorizers[..index], policy, files).map_err(|fault| format!("authorizers[{index}].{fault}"))
+            entry
+                .build(&authorizers[..index], policy, files)
+                .map_err(|fault| format!("authorizers[{index}].{fault}"))
         };
         authorizers.iter().enumerate().map(build).collect()
     })
@@ -117,12 +124,16 @@ impl Entry {
             ("Webhook", Some(webhook)) => Ok(Authorizer::Webhook(Arc::new(
                 webhook.build(&self.name, files).map_err(|fault| format!("webhook.{fault}"))?,
             ))),
-            ("Webhook", None) => Err("webhook: Required value: required when type=Webhook".to_owned()),
+            ("Webhook", None) => {
+                Err("webhook: Required value: required when type=Webhook".to_owned())
+            }
             (_, Some(_)) => Err("webhook: may only be specified when type=Webhook".to_owned()),
             (mode, None) if earlier.iter().any(|other| other.r#type == mode) => {
                 Err(format!("type: Duplicate value: {mode:?}"))
             }
-            (mode, None) => Authorizer::of_mode(mode, policy).map_err(|fault| format!("type: {fault}")),
+            (mode, None) => {
+                Authorizer::of_mode(mode, policy).map_err(|fault| format!("type: {fault}"))
+            }
         }
     }
 }
@@ -131,25 +142,42 @@ impl WebhookEntry {
     fn build(&self, name: &str, files: &dyn ConfigFiles) -> Result<WebhookAuthorizer, String> {
         let timeout = duration("timeout", &self.timeout)?;
         if timeout.is_zero() || timeout > TIMEOUT_MAX {
-            return Err(format!("timeout: Invalid value: {:?}: must be > 0s and <= 30s", self.timeout));
+            return Err(format!(
+                "timeout: Invalid value: {:?}: must be > 0s and <= 30s",
+                self.timeout
+            ));
         }
         let ttl = |field, text: Option<&str>, is_cached: Option<bool>, default| {
-            let ttl = text.map(|text| duration(field, text)).transpose()?.filter(|ttl| !ttl.is_zero());
-            Ok::<_, String>(if is_cached == Some(false) { Duration::ZERO } else { ttl.unwrap_or(default) })
+            let ttl =
+                text.map(|text| duration(field, text)).transpose()?.filter(|ttl| !ttl.is_zero());
+            Ok::<_, String>(if is_cached == Some(false) {
+                Duration::ZERO
+            } else {
+                ttl.unwrap_or(default)
+            })
         };
         let (granted, refused) = (self.authorized_ttl.as_deref(), self.unauthorized_ttl.as_deref());
-        let granted_ttl = ttl("authorizedTTL", granted, self.cache_authorized_requests, AUTHORIZED_TTL)?;
-        let refused_ttl = ttl("unauthorizedTTL", refused, self.cache_unauthorized_requests, UNAUTHORIZED_TTL)?;
+        let granted_ttl =
+            ttl("authorizedTTL", granted, self.cache_authorized_requests, AUTHORIZED_TTL)?;
+        let refused_ttl =
+            ttl("unauthorizedTTL", refused, self.cache_unauthorized_requests, UNAUTHORIZED_TTL)?;
         let conditions = self.conditions()?;
-        let mut webhook = match (self.connection_info.r#type.as_str(), &self.connection_info.kube_config_file) {
-            ("KubeConfigFile", Some(path)) if path.starts_with('/') => {
-                files.webhook(path).map_err(|fault| format!("connectionInfo.kubeConfigFile: {path}: {fault}"))?
-            }
-            ("KubeConfigFile", _) => return Err("connectionInfo.kubeConfigFile: must be an absolute path".to_owned()),
-            (other, _) => {
-                return Err(format!("connectionInfo.type: Unsupported value: {other:?}: must be KubeConfigFile"));
-            }
-        };
+        let mut webhook =
+            match (self.connection_info.r#type.as_str(), &self.connection_info.kube_config_file) {
+                ("KubeConfigFile", Some(path)) if path.starts_with('/') => files
+                    .webhook(path)
+                    .map_err(|fault| format!("connectionInfo.kubeConfigFile: {path}: {fault}"))?,
+                ("KubeConfigFile", _) => {
+                    return Err(
+                        "connectionInfo.kubeConfigFile: must be an absolute path".to_owned()
+                    );
+                }
+                (other, _) => {
+                    return Err(format!(
+                        "connectionInfo.type: Unsupported value: {other:?}: must be KubeConfigFile"
+                    ));
+                }
+            };
         webhook.timeout = timeout;
         let is_beta = self.subject_access_review_version == Version::V1beta1;
         Ok(WebhookAuthorizer {
@@ -167,7 +195,9 @@ impl WebhookEntry {
             _ => return Err("matchConditionSubjectAccessReviewVersion: must be v1".to_owned()),
         }
         if self.match_conditions.len() > CONDITIONS_MAX {
-            return Err(format!("matchConditions: Too many: must have at most {CONDITIONS_MAX} items"));
+            return Err(format!(
+                "matchConditions: Too many: must have at most {CONDITIONS_MAX} items"
+            ));
         }
         let compile = |(index, condition): (usize, &Condition)| {
             MatchCondition::compile(&condition.expression)
@@ -178,7 +208,8 @@ impl WebhookEntry {
 }
 
 fn duration(field: &str, text: &str) -> Result<Duration, String> {
-    let nanoseconds = api_duration::parse_ns(text).and_then(|nanoseconds| u64::try_from(nanoseconds).ok());
+    let nanoseconds =
+        api_duration::parse_ns(text).and_then(|nanoseconds| u64::try_from(nanoseconds).ok());
     nanoseconds
         .map(Duration::from_nanos)
         .ok_or_else(|| format!("{field}: Invalid value: {text:?}: must be a time such as 3s"))

@@ -25,7 +25,12 @@ const COMPARISONS_MAX: usize = 100_000_000;
 const SHOWN_MAX: usize = 1000;
 
 /// Checks an object that is about to be written; objects other than roles and bindings pass.
-pub(crate) async fn check(api: &Api, context: &Context, object: &Value, old: Option<&Value>) -> Result<(), Status> {
+pub(crate) async fn check(
+    api: &Api,
+    context: &Context,
+    object: &Value,
+    old: Option<&Value>,
+) -> Result<(), Status> {
     if context.kind.group != ROLE.group
         || context.identity.is_administrator()
         || old.is_some_and(|old| differs_in_ownership_only(object, old))
@@ -34,7 +39,8 @@ pub(crate) async fn check(api: &Api, context: &Context, object: &Value, old: Opt
     }
     match context.kind.plural {
         "roles" | "clusterroles" => {
-            Box::pin(check_role(api, context, ClusterRole::of(object), old.map(ClusterRole::of))).await
+            Box::pin(check_role(api, context, ClusterRole::of(object), old.map(ClusterRole::of)))
+                .await
         }
         _ => Box::pin(check_binding(api, context, RoleBinding::of(object))).await,
     }
@@ -44,8 +50,13 @@ pub(crate) async fn check(api: &Api, context: &Context, object: &Value, old: Opt
 fn differs_in_ownership_only(new: &Value, old: &Value) -> bool {
     let (new_role, old_role) = (ClusterRole::of(new), ClusterRole::of(old));
     let (new_binding, old_binding) = (RoleBinding::of(new), RoleBinding::of(old));
-    let is_same_map =
-        |field| new_role.metadata().get::<MapOf<String>>(field).iter().eq(old_role.metadata().get(field).iter());
+    let is_same_map = |field| {
+        new_role
+            .metadata()
+            .get::<MapOf<String>>(field)
+            .iter()
+            .eq(old_role.metadata().get(field).iter())
+    };
     new_role.rules().as_slice() == old_role.rules().as_slice()
         && new_role.aggregation_rule() == old_role.aggregation_rule()
         && new_binding.subjects().as_slice() == old_binding.subjects().as_slice()
@@ -53,7 +64,12 @@ fn differs_in_ownership_only(new: &Value, old: &Value) -> bool {
         && [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS].into_iter().all(is_same_map)
 }
 
-async fn check_role(api: &Api, context: &Context, role: &ClusterRole, old: Option<&ClusterRole>) -> Result<(), Status> {
+async fn check_role(
+    api: &Api,
+    context: &Context,
+    role: &ClusterRole,
+    old: Option<&ClusterRole>,
+) -> Result<(), Status> {
     let name = role.metadata().name();
     let escalate = Attributes::of_kind("escalate", context.kind, "", &context.namespace, name);
     if authorize(api, &context.identity, escalate, context.deadline).await.allowed {
@@ -61,8 +77,10 @@ async fn check_role(api: &Api, context: &Context, role: &ClusterRole, old: Optio
     }
     check_held(api, context, name, &Rule::all_of(role.json()))?;
     // Selectors can gather any rule of the cluster.
-    let aggregates = |role: &ClusterRole| !role.aggregation_rule().cluster_role_selectors().is_empty();
-    if (aggregates(role) || old.is_some_and(aggregates)) && check_held(api, context, name, &Rule::everything()).is_err()
+    let aggregates =
+        |role: &ClusterRole| !role.aggregation_rule().cluster_role_selectors().is_empty();
+    if (aggregates(role) || old.is_some_and(aggregates))
+        && check_held(api, context, name, &Rule::everything()).is_err()
     {
         let why = "must have cluster-admin privileges to use the aggregationRule";
         return Err(Status::forbidden(context.kind, name, why));
@@ -84,7 +102,9 @@ async fn check_binding(api: &Api, context: &Context, binding: &RoleBinding) -> R
 
 fn check_held(api: &Api, context: &Context, name: &str, granted: &[Rule]) -> Result<(), Status> {
     if granted.iter().map(Rule::permissions).fold(0, usize::saturating_add) > PERMISSIONS_MAX {
-        let why = format!("more than {PERMISSIONS_MAX} permissions can be granted only with the verb escalate or bind");
+        let why = format!(
+            "more than {PERMISSIONS_MAX} permissions can be granted only with the verb escalate or bind"
+        );
         return Err(Status::forbidden(context.kind, name, &why));
     }
     let identity = &context.identity;
@@ -92,12 +112,14 @@ fn check_held(api: &Api, context: &Context, name: &str, granted: &[Rule]) -> Res
     let same: HashSet<&Rule> = held.iter().collect();
     let others: Vec<Rule> = granted.iter().filter(|rule| !same.contains(rule)).cloned().collect();
     let held_names: usize = held.iter().map(Rule::size).sum();
-    if others.iter().map(Rule::permissions).sum::<usize>().saturating_mul(held_names) > COMPARISONS_MAX {
-        let why =
-            "this many permissions can be granted only with the verb escalate or bind, or by fewer roles at a time";
+    if others.iter().map(Rule::permissions).sum::<usize>().saturating_mul(held_names)
+        > COMPARISONS_MAX
+    {
+        let why = "this many permissions can be granted only with the verb escalate or bind, or by fewer roles at a time";
         return Err(Status::forbidden(context.kind, name, why));
     }
-    let missing: BTreeSet<String> = uncovered(&held, &others).iter().map(ToString::to_string).collect();
+    let missing: BTreeSet<String> =
+        uncovered(&held, &others).iter().map(ToString::to_string).collect();
     if missing.is_empty() {
         return Ok(());
     }

@@ -23,12 +23,17 @@ impl MatchCondition {
     pub(super) fn all_hold(conditions: &[Self], request: &Value) -> Result<bool, String> {
         let mut verdict = Ok(true);
         for Self { source, program } in conditions {
-            let result = program.eval(&[("request", Val::json(request))], &mut Budget::new(CALL_COST_MAX));
+            let result =
+                program.eval(&[("request", Val::json(request))], &mut Budget::new(CALL_COST_MAX));
             match result.map(|result| result.as_bool()) {
                 Ok(Some(true)) => {}
                 Ok(Some(false)) => return Ok(false),
-                Ok(None) => verdict = Err(format!("expression '{source}' did not evaluate to bool")),
-                Err(error) => verdict = Err(format!("expression '{source}' resulted in error: {error}")),
+                Ok(None) => {
+                    verdict = Err(format!("expression '{source}' did not evaluate to bool"))
+                }
+                Err(error) => {
+                    verdict = Err(format!("expression '{source}' resulted in error: {error}"))
+                }
             }
         }
         verdict
@@ -38,16 +43,24 @@ impl MatchCondition {
 fn request_type() -> Type {
     let strings = |names: &'static [&str]| names.iter().map(|name| (*name, Type::String));
     let values = [("values", Type::list(Type::String))];
-    let requirement = Type::object("kubernetes.SelectorRequirement", strings(&["key", "operator"]).chain(values));
+    let requirement =
+        Type::object("kubernetes.SelectorRequirement", strings(&["key", "operator"]).chain(values));
     let requirements = [("requirements", Type::list(requirement))];
-    let selector = Type::object("kubernetes.SelectorAttributes", strings(&["rawSelector"]).chain(requirements));
-    let resource = strings(&["namespace", "verb", "group", "version", "resource", "subresource", "name"])
-        .chain([("fieldSelector", selector.clone()), ("labelSelector", selector)]);
+    let selector = Type::object(
+        "kubernetes.SelectorAttributes",
+        strings(&["rawSelector"]).chain(requirements),
+    );
+    let resource =
+        strings(&["namespace", "verb", "group", "version", "resource", "subresource", "name"])
+            .chain([("fieldSelector", selector.clone()), ("labelSelector", selector)]);
     let others = [
         ("groups", Type::list(Type::String)),
         ("extra", Type::map(Type::String, Type::list(Type::String))),
         ("resourceAttributes", Type::object("kubernetes.ResourceAttributes", resource)),
-        ("nonResourceAttributes", Type::object("kubernetes.NonResourceAttributes", strings(&["path", "verb"]))),
+        (
+            "nonResourceAttributes",
+            Type::object("kubernetes.NonResourceAttributes", strings(&["path", "verb"])),
+        ),
     ];
     Type::object("kubernetes.SubjectAccessReviewSpec", strings(&["user", "uid"]).chain(others))
 }

@@ -17,4 +17,6 @@ pub(crate) mod watch_permit;
 mod webhook;
 
 pub(crate) use attributes::{Attributes, Decision};
-pub(crate) use chain::{allowed, authorize_request, check_creation, forbidden, is_always_allowed, with_policy};
+pub(crate) use chain::{
+    allowed, authorize_request, check_creation, forbidden, is_always_allowed, with_policy,
+};

@@ -27,7 +27,8 @@ impl<'a> RequestInfo<'a> {
             let of_path = Attributes { verb: lower_case(method), path, ..Attributes::default() };
             return Self { of_path, ..Self::default() };
         };
-        let watches = || is_watch_path || parameter(query, "watch").is_some_and(|value| is_set(&value));
+        let watches =
+            || is_watch_path || parameter(query, "watch").is_some_and(|value| is_set(&value));
         let verb = match *method {
             Method::GET | Method::HEAD if resource.subresource.is_empty() && watches() => "watch",
             Method::GET | Method::HEAD if resource.name.is_empty() => "list",
@@ -41,11 +42,13 @@ impl<'a> RequestInfo<'a> {
         };
         let mut info = Self { of_path: Attributes { verb, ..resource }, ..Self::default() };
         let reads = info.of_path.is_read() && resource.subresource.is_empty();
-        info.accepts_stale = reads && parameter(query, "resourceVersion").is_some_and(|version| version == "0");
+        info.accepts_stale =
+            reads && parameter(query, "resourceVersion").is_some_and(|version| version == "0");
         if resource.name.is_empty() && matches!(verb, "list" | "watch" | "deletecollection") {
             info.field_selector = parameter(query, "fieldSelector").unwrap_or_default();
             info.label_selector = parameter(query, "labelSelector").unwrap_or_default();
-            info.selected_name = required_value(&info.field_selector, "metadata.name").filter(|_| reads);
+            info.selected_name =
+                required_value(&info.field_selector, "metadata.name").filter(|_| reads);
         }
         info
     }
@@ -62,13 +65,15 @@ impl<'a> RequestInfo<'a> {
 
 /// The value that a field selector demands of a field.
 pub(super) fn required_value(selector: &str, field: &str) -> Option<String> {
-    let term = parse_fields(selector).ok()?.into_iter().find(|term| term.equal && term.field == field)?;
+    let term =
+        parse_fields(selector).ok()?.into_iter().find(|term| term.equal && term.field == field)?;
     Some(term.value)
 }
 
 /// The first value of a query parameter, as handlers read it.
 pub(crate) fn parameter(query: &str, name: &str) -> Option<String> {
-    let mut pairs = query.split_terminator('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    let mut pairs =
+        query.split_terminator('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
     let (_, value) = pairs.find(|(key, _)| percent_decode_str(key).eq(name.bytes()))?;
     Some(percent_decode_str(&value.replace('+', " ")).decode_utf8_lossy().into_owned())
 }
@@ -88,12 +93,25 @@ fn resource(path: &str) -> Option<(Attributes<'_>, bool)> {
         // A namespace lies in itself: a RoleBinding can give rights on it.
         namespace = name;
         let is_last = parts.clone().nth(1).is_none();
-        if let Some(inner) = parts.next_if(|part| !(is_last && matches!(*part, "status" | "finalize"))) {
+        if let Some(inner) =
+            parts.next_if(|part| !(is_last && matches!(*part, "status" | "finalize")))
+        {
             (plural, name) = (inner, parts.next().unwrap_or_default());
         }
     }
     let subresource = parts.next().unwrap_or_default();
-    Some((Attributes { group, version, plural, subresource, namespace, name, ..Attributes::default() }, is_watch_path))
+    Some((
+        Attributes {
+            group,
+            version,
+            plural,
+            subresource,
+            namespace,
+            name,
+            ..Attributes::default()
+        },
+        is_watch_path,
+    ))
 }
 
 fn lower_case(method: &Method) -> &'static str {
@@ -125,7 +143,11 @@ mod tests {
             let (path, query) = url.split_once('?').unwrap_or((url, ""));
             let info = RequestInfo::new(&method.parse().unwrap(), path, query);
             let a = info.attributes();
-            assert_eq!([a.verb, a.plural, a.subresource, a.namespace, a.name, a.path].join("|"), expected, "{request}");
+            assert_eq!(
+                [a.verb, a.plural, a.subresource, a.namespace, a.name, a.path].join("|"),
+                expected,
+                "{request}"
+            );
         }
     }
 }

@@ -14,7 +14,9 @@ pub(crate) fn needs_create(asked: Attributes<'_>, path: &str, headers: &HeaderMa
     match (asked.verb, asked.group, asked.plural, asked.subresource) {
         ("get", "", "pods", "exec" | "attach" | "portforward") => true,
         // The kubelet sees only the master, which may do everything.
-        (verb, "", "nodes", "proxy") if verb != "create" => headers.contains_key(UPGRADE) || may_lead_to_stream(path),
+        (verb, "", "nodes", "proxy") if verb != "create" => {
+            headers.contains_key(UPGRADE) || may_lead_to_stream(path)
+        }
         _ => false,
     }
 }
@@ -24,5 +26,6 @@ fn may_lead_to_stream(path: &str) -> bool {
     let below_proxy = path.split('/').skip("/api/v1/nodes/name/proxy".split('/').count());
     let mut segments = below_proxy.filter(|segment| !matches!(*segment, "" | "."));
     let first = segments.clone().next().unwrap_or_default();
-    KUBELET_ROUTES.iter().any(|route| first.eq_ignore_ascii_case(route)) || segments.any(|segment| segment == "..")
+    KUBELET_ROUTES.iter().any(|route| first.eq_ignore_ascii_case(route))
+        || segments.any(|segment| segment == "..")
 }

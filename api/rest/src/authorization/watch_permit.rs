@@ -28,7 +28,9 @@ pub(crate) struct WatchPermit {
 impl WatchPermit {
     /// Waits until the watch is no longer allowed; for ever without a permit, as for administrators.
     pub(crate) async fn revoked(permit: Option<Self>) {
-        let Some(Self { api, identity, path, query }) = permit else { return std::future::pending().await };
+        let Some(Self { api, identity, path, query }) = permit else {
+            return std::future::pending().await;
+        };
         let info = RequestInfo::new(&Method::GET, &path, &query);
         let start = || {
             let (sender, receiver) = watch::channel(0);
@@ -49,7 +51,9 @@ impl WatchPermit {
         if response.status() != StatusCode::OK {
             return response;
         }
-        response.map(|body| Body::from_stream(body.into_data_stream().take_until(Self::revoked(Some(self)))))
+        response.map(|body| {
+            Body::from_stream(body.into_data_stream().take_until(Self::revoked(Some(self))))
+        })
     }
 }
 

@@ -45,20 +45,27 @@ async fn ask(
     deadline: Instant,
 ) -> Result<Decision, String> {
     let WebhookAuthorizer { asked, is_beta, conditions, answers, .. } = authorizer;
-    if !conditions.is_empty() && !MatchCondition::all_hold(conditions, with_empty_fields(spec.clone()).json())? {
+    if !conditions.is_empty()
+        && !MatchCondition::all_hold(conditions, with_empty_fields(spec.clone()).json())?
+    {
         return Ok(Decision::default());
     }
     if *is_beta && let Some(fields) = spec.json_mut().as_object_mut() {
         let groups = fields.remove(SubjectAccessReviewSpec::GROUPS.name()).unwrap_or_default();
         fields.insert(BETA_GROUPS, groups);
     }
-    let api_version = if *is_beta { "authorization.k8s.io/v1beta1" } else { "authorization.k8s.io/v1" };
+    let api_version =
+        if *is_beta { "authorization.k8s.io/v1beta1" } else { "authorization.k8s.io/v1" };
     let review = typed!(SubjectAccessReview { api_version, kind: "SubjectAccessReview", spec });
     let verdict = SubjectAccessReviewStatus::ALLOWED.name();
     let status = webhook::review(api, (asked, answers), review.json(), verdict, deadline).await;
     let status = SubjectAccessReviewStatus::from_json(status.map_err(|error| error.to_string())?);
     let denied = status.denied() == Some(true);
-    Ok(Decision { allowed: status.allowed() == Some(true) && !denied, denied, reason: status.reason().to_owned() })
+    Ok(Decision {
+        allowed: status.allowed() == Some(true) && !denied,
+        denied,
+        reason: status.reason().to_owned(),
+    })
 }
 
 /// A spec as match conditions see it: what is not set is empty, and not missing.
@@ -106,7 +113,9 @@ fn spec(identity: &Identity, a: Attributes<'_>) -> SubjectAccessReviewSpec {
     for term in parse_fields(a.field_selector).iter().flatten() {
         resource.field_selector_mut().requirements_mut().push(of_field(term));
     }
-    for requirement in Selector::parse(a.label_selector).into_iter().flat_map(|all| all.0).filter_map(of_label) {
+    for requirement in
+        Selector::parse(a.label_selector).into_iter().flat_map(|all| all.0).filter_map(of_label)
+    {
         resource.label_selector_mut().requirements_mut().push(requirement);
     }
     spec

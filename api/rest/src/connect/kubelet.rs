@@ -12,7 +12,8 @@ use crate::storage::codec;
 use crate::{Api, Status, StatusReason};
 
 /// The order of kubeadm's `--kubelet-preferred-address-types`, then the rest.
-const ADDRESS_TYPES: [&str; 5] = ["InternalIP", "ExternalIP", "Hostname", "InternalDNS", "ExternalDNS"];
+const ADDRESS_TYPES: [&str; 5] =
+    ["InternalIP", "ExternalIP", "Hostname", "InternalDNS", "ExternalDNS"];
 const DEFAULT_PORT: u16 = 10_250;
 /// The part of a kubelet's refusal that is read, as in kube-apiserver.
 const REFUSAL_BYTES_MAX: usize = 50_000;
@@ -21,19 +22,34 @@ const REFUSAL_BYTES_MAX: usize = 50_000;
 pub(crate) fn of_node(node: &Value) -> Result<Peer, Status> {
     let (name, status) = (text(&node["metadata"], "name"), &node["status"]);
     if is_simulated(node) {
-        return Err(Status::not_implemented(format!("not available: {name} is a simulated node, without containers")));
+        return Err(Status::not_implemented(format!(
+            "not available: {name} is a simulated node, without containers"
+        )));
     }
     let address = ADDRESS_TYPES
         .into_iter()
         .find_map(|ty| items(status, "addresses").iter().find(|address| address["type"] == ty));
     let host = text(
-        address.ok_or_else(|| Status::internal(format!("no preferred addresses found for node {name}")))?,
+        address.ok_or_else(|| {
+            Status::internal(format!("no preferred addresses found for node {name}"))
+        })?,
         "address",
     );
-    let tls =
-        Tls { server_name: host.to_owned(), trust: Trust::Unverified, certificate: ClientCertificate::KubeletClient };
-    let port = port_number(&status["daemonEndpoints"]["kubeletEndpoint"]["Port"]).unwrap_or(DEFAULT_PORT);
-    Ok(Peer { host: host.to_owned(), port, node: Some(name.to_owned()), is_claimed: true, tls: Some(tls), proxy: None })
+    let tls = Tls {
+        server_name: host.to_owned(),
+        trust: Trust::Unverified,
+        certificate: ClientCertificate::KubeletClient,
+    };
+    let port =
+        port_number(&status["daemonEndpoints"]["kubeletEndpoint"]["Port"]).unwrap_or(DEFAULT_PORT);
+    Ok(Peer {
+        host: host.to_owned(),
+        port,
+        node: Some(name.to_owned()),
+        is_claimed: true,
+        tls: Some(tls),
+        proxy: None,
+    })
 }
 
 fn is_simulated(node: &Value) -> bool {
@@ -41,7 +57,12 @@ fn is_simulated(node: &Value) -> bool {
 }
 
 /// Sends a request to the kubelet of a pod. Its refusal becomes a Status, and its redirect reaches no client.
-pub(super) async fn send(api: &Api, pod: &Value, subresource: &str, request: Request) -> Result<Response, Status> {
+pub(super) async fn send(
+    api: &Api,
+    pod: &Value,
+    subresource: &str,
+    request: Request,
+) -> Result<Response, Status> {
     let Some(name) = pod["spec"]["nodeName"].as_str() else {
         return Err(Status::bad_request(format!(
             "pod {} does not have a host assigned",
@@ -50,14 +71,18 @@ pub(super) async fn send(api: &Api, pod: &Value, subresource: &str, request: Req
     };
     let node = codec::decode(
         &NODE,
-        api.store.snapshot().get(NODE.key("", name).as_bytes()).ok_or_else(|| Status::not_found(&NODE, name))?,
+        api.store
+            .snapshot()
+            .get(NODE.key("", name).as_bytes())
+            .ok_or_else(|| Status::not_found(&NODE, name))?,
     )?;
     if is_simulated(&node) {
         let why = "this pod runs on a simulated node, without containers";
         return Err(Status::not_implemented(format!("{subresource} is not available: {why}")));
     }
     let response = forward::response(api, api.config.dialer.send(of_node(&node)?, request)).await;
-    let response = response.map_err(|error| Status::unknown(format!("error dialing backend: {error}")))?;
+    let response =
+        response.map_err(|error| Status::unknown(format!("error dialing backend: {error}")))?;
     let (code, reason) = match response.status().as_u16() {
         ..300 => return Ok(response),
         400 => (400, StatusReason::BadRequest),
@@ -65,21 +90,30 @@ pub(super) async fn send(api: &Api, pod: &Value, subresource: &str, request: Req
         404 => (404, StatusReason::NotFound),
         _ => (500, StatusReason::InternalError),
     };
-    let body =
-        tokio::time::timeout(api.config.request_timeout, read_limited(response.into_body(), REFUSAL_BYTES_MAX)).await;
-    Err(Status::new(code, reason, String::from_utf8_lossy(&body.ok().and_then(Result::ok).unwrap_or_default()).trim()))
+    let body = tokio::time::timeout(
+        api.config.request_timeout,
+        read_limited(response.into_body(), REFUSAL_BYTES_MAX),
+    )
+    .await;
+    Err(Status::new(
+        code,
+        reason,
+        String::from_utf8_lossy(&body.ok().and_then(Result::ok).unwrap_or_default()).trim(),
+    ))
 }
 
 /// The container of this name, or the only one.
 pub(super) fn container<'a>(pod: &'a Value, wanted: Option<&str>) -> Result<&'a str, Status> {
     let lists = ["initContainers", "containers", "ephemeralContainers"];
-    let mut names =
-        lists.into_iter().flat_map(|list| items(&pod["spec"], list)).map(|container| text(container, "name"));
+    let mut names = lists
+        .into_iter()
+        .flat_map(|list| items(&pod["spec"], list))
+        .map(|container| text(container, "name"));
     let name = text(&pod["metadata"], "name");
     let found = match (wanted, items(&pod["spec"], "containers")) {
-        (Some(wanted), _) => {
-            names.find(|name| *name == wanted).ok_or_else(|| format!("container {wanted} is not valid for pod {name}"))
-        }
+        (Some(wanted), _) => names
+            .find(|name| *name == wanted)
+            .ok_or_else(|| format!("container {wanted} is not valid for pod {name}")),
         (None, [only]) => Ok(text(only, "name")),
         (None, _) => Err(format!(
             "a container name must be specified for pod {name}, choose one of: [{}]",

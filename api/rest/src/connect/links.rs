@@ -39,7 +39,9 @@ impl Links {
             self.write_url(location.as_bytes(), &mut moved);
             *location = moved.try_into().map_err(http::Error::from)?;
         }
-        if text(&head.headers, CONTENT_TYPE).starts_with("text/html") && !head.headers.contains_key(CONTENT_ENCODING) {
+        if text(&head.headers, CONTENT_TYPE).starts_with("text/html")
+            && !head.headers.contains_key(CONTENT_ENCODING)
+        {
             head.headers.remove(CONTENT_LENGTH);
             body = self.page(body);
         }
@@ -48,11 +50,17 @@ impl Links {
 
     fn page(self, html: Body) -> Body {
         let split = |mut chunk: Bytes| {
-            let next = move || (!chunk.is_empty()).then(|| Ok(Some(chunk.split_to(chunk.len().min(PIECE_BYTES_MAX)))));
+            let next = move || {
+                (!chunk.is_empty())
+                    .then(|| Ok(Some(chunk.split_to(chunk.len().min(PIECE_BYTES_MAX)))))
+            };
             stream::iter(std::iter::from_fn(next))
         };
-        let pieces =
-            html.into_data_stream().map_ok(split).try_flatten().chain(stream::iter([Ok::<_, axum::Error>(None)]));
+        let pieces = html
+            .into_data_stream()
+            .map_ok(split)
+            .try_flatten()
+            .chain(stream::iter([Ok::<_, axum::Error>(None)]));
         let mut page = Page { links: self, place: Place::Text, tag: Vec::new() };
         let rewritten = pieces.map_ok(move |piece| match piece {
             Some(piece) => page.rewrite(&piece),
@@ -64,9 +72,11 @@ impl Links {
     fn write_tag(&self, tag: &[u8], out: &mut Vec<u8>) {
         let mut written = 0;
         for found in ATTRIBUTE.find_iter(tag) {
-            let is_before_value = |byte: &u8| matches!(byte, b'"' | b'\'') || byte.is_ascii_whitespace();
+            let is_before_value =
+                |byte: &u8| matches!(byte, b'"' | b'\'') || byte.is_ascii_whitespace();
             let from_sign = found.as_bytes().iter().skip_while(|byte| **byte != b'=');
-            let value = found.end() - from_sign.skip(1).skip_while(|byte| is_before_value(byte)).count();
+            let value =
+                found.end() - from_sign.skip(1).skip_while(|byte| is_before_value(byte)).count();
             out.extend_from_slice(&tag[written..value]);
             self.write_url(&tag[value..found.end()], out);
             written = found.end();
@@ -75,10 +85,13 @@ impl Links {
     }
 
     fn write_url(&self, url: &[u8], out: &mut Vec<u8>) {
-        let without_origin =
-            |scheme: &str| url.strip_prefix(scheme.as_bytes())?.strip_prefix(self.authority.as_bytes());
-        let (path, base) =
-            (["http://", "https://", "//"].into_iter().find_map(without_origin).unwrap_or(url), self.base.as_bytes());
+        let without_origin = |scheme: &str| {
+            url.strip_prefix(scheme.as_bytes())?.strip_prefix(self.authority.as_bytes())
+        };
+        let (path, base) = (
+            ["http://", "https://", "//"].into_iter().find_map(without_origin).unwrap_or(url),
+            self.base.as_bytes(),
+        );
         if path.starts_with(b"/") && !path.starts_with(b"//") {
             out.extend_from_slice(base);
             out.extend_from_slice(path.strip_prefix(base).unwrap_or(path));
@@ -143,7 +156,8 @@ impl Page {
 fn place_after(tag: &[u8]) -> Option<Place> {
     let until = |end| Some(Place::Verbatim { end, last: 0 });
     let is_script = || {
-        let name = tag.split(|byte| byte.is_ascii_whitespace() || matches!(byte, b'/' | b'>')).next();
+        let name =
+            tag.split(|byte| byte.is_ascii_whitespace() || matches!(byte, b'/' | b'>')).next();
         name.is_some_and(|name| name.eq_ignore_ascii_case(b"<script"))
     };
     match tag {
@@ -162,14 +176,21 @@ mod tests {
 
     /// The pieces in which a page leaves that came in pieces of so many bytes.
     async fn rewritten(base: &str, html: &str, step: usize) -> Vec<Bytes> {
-        let chunks: Vec<Result<_, axum::Error>> = html.as_bytes().chunks(step).map(|it| Ok(it.to_vec())).collect();
+        let chunks: Vec<Result<_, axum::Error>> =
+            html.as_bytes().chunks(step).map(|it| Ok(it.to_vec())).collect();
         let links = Links { base: base.to_owned(), authority: "192.0.2.5:80".to_owned() };
-        links.page(Body::from_stream(stream::iter(chunks))).into_data_stream().try_collect().await.unwrap()
+        links
+            .page(Body::from_stream(stream::iter(chunks)))
+            .into_data_stream()
+            .try_collect()
+            .await
+            .unwrap()
     }
 
     #[tokio::test]
     async fn links_move_whatever_the_pieces_of_a_page() {
-        let long = format!("<img src='§/a' alt='{} src=/b'><a href=§/c>", "x".repeat(PIECE_BYTES_MAX));
+        let long =
+            format!("<img src='§/a' alt='{} src=/b'><a href=§/c>", "x".repeat(PIECE_BYTES_MAX));
         // § stands where the proxy's path is put.
         for page in [
             r#"<!DOCTYPE html><A HREF = "§/x?a=b" title="/t"><img src=y><a href='//other/z'> href="/text""#,
@@ -181,10 +202,15 @@ mod tests {
         ] {
             for step in [1, 3, usize::MAX] {
                 let found = rewritten("/base", &page.replace('§', ""), step).await.concat();
-                assert_eq!(String::from_utf8_lossy(&found), page.replace('§', "/base"), "{step} at a time");
+                assert_eq!(
+                    String::from_utf8_lossy(&found),
+                    page.replace('§', "/base"),
+                    "{step} at a time"
+                );
             }
         }
-        let own = rewritten("/base", "<a href=http://192.0.2.5:80/x><a href=/base/y>", 7).await.concat();
+        let own =
+            rewritten("/base", "<a href=http://192.0.2.5:80/x><a href=/base/y>", 7).await.concat();
         assert_eq!(own, b"<a href=/base/x><a href=/base/y>");
     }
 
@@ -192,7 +218,10 @@ mod tests {
     async fn a_page_full_of_links_leaves_in_small_pieces() {
         let (base, tag) = ("/b".repeat(200), format!("<a{}>", " src=/".repeat(1000)));
         let pieces = rewritten(&base, &tag.repeat(10), usize::MAX).await;
-        assert_eq!(pieces.iter().map(Bytes::len).sum::<usize>(), 10 * (tag.len() + 1000 * base.len()));
+        assert_eq!(
+            pieces.iter().map(Bytes::len).sum::<usize>(),
+            10 * (tag.len() + 1000 * base.len())
+        );
         assert!(pieces.iter().all(|piece| piece.len() < 1 << 20));
     }
 }

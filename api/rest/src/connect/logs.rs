@@ -22,16 +22,25 @@ use crate::{Api, Status};
 const BINARY_PROTOCOL: &str = "binary.k8s.io";
 const BASE64_PROTOCOL: &str = "base64.binary.k8s.io";
 
-pub(super) async fn serve(api: &Api, context: &Context, name: &str, request: Request) -> Result<Response, Status> {
+pub(super) async fn serve(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    request: Request,
+) -> Result<Response, Status> {
     let given = Parameters::parse(query_of(&request));
     validate(&given, name)?;
     let pod = route::current(api, context, name).await?;
-    let path =
-        format!("/containerLogs/{}/{name}/{}", context.namespace, kubelet::container(&pod, given.get("container"))?);
+    let path = format!(
+        "/containerLogs/{}/{name}/{}",
+        context.namespace,
+        kubelet::container(&pod, given.get("container"))?
+    );
     if !has(&pod["spec"], "nodeName") {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    let asked = forward::request(Request::default(), &forward::target(&path, &kubelet_query(&given)))?;
+    let asked =
+        forward::request(Request::default(), &forward::target(&path, &kubelet_query(&given)))?;
     let log = kubelet::send(api, &pod, "log", asked).await?.into_body();
     if !watch_websocket::is_requested(&request) {
         let headers = [
@@ -56,26 +65,36 @@ fn validate(given: &Parameters, name: &str) -> Result<(), Status> {
         [("tailLines", 0, NEGATIVE), ("limitBytes", 1, POSITIVE), ("sinceSeconds", 1, POSITIVE)]
     {
         let Some(text) = given.get(field) else { continue };
-        let number: i64 =
-            text.parse().map_err(|_| Status::bad_request(format!("{field}: {text:?} is not an integer")))?;
+        let number: i64 = text
+            .parse()
+            .map_err(|_| Status::bad_request(format!("{field}: {text:?} is not an integer")))?;
         if number < least {
             findings.invalid(Path::root(field), number, demand);
         }
     }
     if let Some(time) = given.get("sinceTime") {
-        api_kinds::time::parse(time)
-            .ok_or_else(|| Status::bad_request(format!("sinceTime: {time:?} is not an RFC 3339 time")))?;
+        api_kinds::time::parse(time).ok_or_else(|| {
+            Status::bad_request(format!("sinceTime: {time:?} is not an RFC 3339 time"))
+        })?;
         if given.get("sinceSeconds").is_some() {
-            findings
-                .forbidden(Path::root("sinceTime"), "at most one of `sinceTime` or `sinceSeconds` may be specified");
+            findings.forbidden(
+                Path::root("sinceTime"),
+                "at most one of `sinceTime` or `sinceSeconds` may be specified",
+            );
         }
     }
-    if findings.is_empty() { Ok(()) } else { Err(Status::invalid_virtual("", "PodLogOptions", name, &findings.done())) }
+    if findings.is_empty() {
+        Ok(())
+    } else {
+        Err(Status::invalid_virtual("", "PodLogOptions", name, &findings.done()))
+    }
 }
 
 fn kubelet_query(given: &Parameters) -> String {
-    let flags =
-        ["follow", "previous", "timestamps"].into_iter().filter(|flag| given.is_set(flag)).map(|flag| (flag, "true"));
+    let flags = ["follow", "previous", "timestamps"]
+        .into_iter()
+        .filter(|flag| given.is_set(flag))
+        .map(|flag| (flag, "true"));
     let values = ["sinceSeconds", "sinceTime", "tailLines", "limitBytes"]
         .into_iter()
         .filter_map(|name| Some((name, given.get(name)?)));

@@ -28,15 +28,19 @@ pub(super) async fn serve(
     route: Route<'_>,
     request: Request,
 ) -> Result<Response, Status> {
-    let connection = admission::Request::subresource(context, Operation::Connect, route.name, "proxy");
+    let connection =
+        admission::Request::subresource(context, Operation::Connect, route.name, "proxy");
     admission::review(api, &connection, json!({"path": route.below})).await?;
     let peer = locate(api, context, route.name).await?;
     let (base, query) = (encode(route.base), query_of(&request));
-    let is_page =
-        matches!(*request.method(), Method::GET | Method::HEAD) && !request.headers().contains_key(header::UPGRADE);
+    let is_page = matches!(*request.method(), Method::GET | Method::HEAD)
+        && !request.headers().contains_key(header::UPGRADE);
     if route.below.is_empty() && is_page {
         // Relative links need the slash.
-        return Ok((StatusCode::MOVED_PERMANENTLY, [(header::LOCATION, forward::target(&format!("{base}/"), query))])
+        return Ok((
+            StatusCode::MOVED_PERMANENTLY,
+            [(header::LOCATION, forward::target(&format!("{base}/"), query))],
+        )
             .into_response());
     }
     let path = encode(if route.below.is_empty() { "/" } else { route.below });
@@ -44,7 +48,9 @@ pub(super) async fn serve(
     let mut request = forward::request(request, &target)?;
     // Links can be rewritten only in plain text.
     request.headers_mut().remove(header::ACCEPT_ENCODING);
-    request.headers_mut().insert("x-forwarded-uri", format!("{base}{path}").try_into().map_err(Status::internal)?);
+    request
+        .headers_mut()
+        .insert("x-forwarded-uri", format!("{base}{path}").try_into().map_err(Status::internal)?);
     let links = Links { base, authority: peer.authority() };
     let exchange = async { links.rewrite(api.config.dialer.send(peer, request).await?) };
     forward::response(api, exchange).await.map_err(forward::unreachable)
@@ -52,7 +58,8 @@ pub(super) async fn serve(
 
 /// The server of `[scheme:]name[:port]`.
 async fn locate(api: &Api, context: &Context, id: &str) -> Result<Peer, Status> {
-    let invalid = || Status::bad_request(format!("invalid {} request {id:?}", context.kind.singular));
+    let invalid =
+        || Status::bad_request(format!("invalid {} request {id:?}", context.kind.singular));
     let (scheme, name, port) = match id.split(':').collect::<Vec<_>>()[..] {
         [name] => ("", name, ""),
         [name, port] => ("", name, port),
@@ -64,9 +71,12 @@ async fn locate(api: &Api, context: &Context, id: &str) -> Result<Peer, Status> 
     }
     let object = route::current(api, context, name).await?;
     let mut peer = match (context.kind.plural, port.parse::<u16>().ok()) {
-        ("services", number) => {
-            of_service(api, &context.namespace, name, number.map_or(ServicePort::Name(port), ServicePort::Number))?
-        }
+        ("services", number) => of_service(
+            api,
+            &context.namespace,
+            name,
+            number.map_or(ServicePort::Name(port), ServicePort::Number),
+        )?,
         (_, None) if !port.is_empty() => return Err(invalid()),
         ("pods", number) => of_pod(&object, number, if scheme == "https" { 443 } else { 80 }),
         (_, number) => of_node(&object, number)?,
@@ -112,10 +122,16 @@ fn of_node(node: &Value, port: Option<u16>) -> Result<Peer, Status> {
 }
 
 /// Only endpoints that are pods of the namespace count: whoever may write an EndpointSlice could name any address.
-fn of_service(api: &Api, namespace: &str, name: &str, port: ServicePort<'_>) -> Result<Peer, Status> {
+fn of_service(
+    api: &Api,
+    namespace: &str,
+    name: &str,
+    port: ServicePort<'_>,
+) -> Result<Peer, Status> {
     let snapshot = api.store.snapshot();
     let is_pod = |endpoint: &Value| {
-        let entry = snapshot.get(POD.key(namespace, text(&endpoint["targetRef"], "name")).as_bytes());
+        let entry =
+            snapshot.get(POD.key(namespace, text(&endpoint["targetRef"], "name")).as_bytes());
         let pod = entry.and_then(|entry| codec::decode(&POD, entry).ok()).unwrap_or_default();
         items(&pod["status"], "podIPs").iter().any(|own| own["ip"] == endpoint["addresses"][0])
     };

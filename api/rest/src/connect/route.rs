@@ -28,18 +28,27 @@ impl<'a> Route<'a> {
     pub(crate) fn parse(path: &'a str) -> Option<Self> {
         let segment = |text: &'a str| text.split_once('/').filter(|(first, _)| !first.is_empty());
         let rest = path.strip_prefix("/api/v1/")?;
-        let (namespace, rest) = rest.strip_prefix("namespaces/").map_or(Some(("", rest)), segment)?;
+        let (namespace, rest) =
+            rest.strip_prefix("namespaces/").map_or(Some(("", rest)), segment)?;
         let (plural, rest) = segment(rest)?;
         let (name, rest) = segment(rest)?;
         let (subresource, below) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let kind = match (plural, subresource, below) {
-            ("pods", "proxy", _) | ("pods", "log" | "exec" | "attach" | "portforward", "" | "/") => &POD,
+            ("pods", "proxy", _)
+            | ("pods", "log" | "exec" | "attach" | "portforward", "" | "/") => &POD,
             ("services", "proxy", _) => &SERVICE,
             ("nodes", "proxy", _) => &NODE,
             _ => return None,
         };
         let base = &path[..path.len() - below.len()];
-        (kind.namespaced() != namespace.is_empty()).then_some(Self { kind, namespace, name, subresource, base, below })
+        (kind.namespaced() != namespace.is_empty()).then_some(Self {
+            kind,
+            namespace,
+            name,
+            subresource,
+            base,
+            below,
+        })
     }
 }
 
@@ -48,6 +57,8 @@ pub(super) async fn current(api: &Api, context: &Context, name: &str) -> Result<
     let snapshot = read::fresh(api, context, &Query::default()).await?;
     codec::decode(
         context.kind,
-        snapshot.get(context.key(name).as_bytes()).ok_or_else(|| Status::not_found(context.kind, name))?,
+        snapshot
+            .get(context.key(name).as_bytes())
+            .ok_or_else(|| Status::not_found(context.kind, name))?,
     )
 }

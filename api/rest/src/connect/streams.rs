@@ -15,7 +15,8 @@ use crate::request::query::query_of;
 use crate::{Api, Status};
 
 /// The names of flags in the API, and at the kubelet.
-const FLAGS: [(&str, &str); 4] = [("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty")];
+const FLAGS: [(&str, &str); 4] =
+    [("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty")];
 
 pub(super) async fn serve(
     api: &Api,
@@ -23,20 +24,37 @@ pub(super) async fn serve(
     route: Route<'_>,
     request: Request,
 ) -> Result<Response, Status> {
-    let (Route { namespace, name, subresource, .. }, given) = (route, Parameters::parse(query_of(&request)));
-    let (options, query) =
-        if subresource == "portforward" { port_options(&given)? } else { command_options(&given, subresource) };
-    admission::review(api, &admission::Request::subresource(context, Operation::Connect, name, subresource), options)
-        .await?;
+    let (Route { namespace, name, subresource, .. }, given) =
+        (route, Parameters::parse(query_of(&request)));
+    let (options, query) = if subresource == "portforward" {
+        port_options(&given)?
+    } else {
+        command_options(&given, subresource)
+    };
+    admission::review(
+        api,
+        &admission::Request::subresource(context, Operation::Connect, name, subresource),
+        options,
+    )
+    .await?;
     let pod = route::current(api, context, name).await?;
     let path = match subresource {
         "portforward" => format!("/portForward/{namespace}/{name}"),
-        _ => format!("/{subresource}/{namespace}/{name}/{}", kubelet::container(&pod, given.get("container"))?),
+        _ => format!(
+            "/{subresource}/{namespace}/{name}/{}",
+            kubelet::container(&pod, given.get("container"))?
+        ),
     };
     if !request.headers().contains_key(UPGRADE) {
         return Err(Status::bad_request("Upgrade request required"));
     }
-    kubelet::send(api, &pod, subresource, forward::request(request, &forward::target(&path, &query))?).await
+    kubelet::send(
+        api,
+        &pod,
+        subresource,
+        forward::request(request, &forward::target(&path, &query))?,
+    )
+    .await
 }
 
 /// PodExecOptions or PodAttachOptions, and the kubelet's query.
@@ -59,7 +77,9 @@ fn command_options(given: &Parameters, subresource: &str) -> (Value, String) {
 /// PodPortForwardOptions, and the kubelet's query.
 fn port_options(given: &Parameters) -> Result<(Value, String), Status> {
     let ports = || given.all("ports").flat_map(|list| list.split(','));
-    let number = |port: &str| port.parse::<u16>().map_err(|_| Status::bad_request(format!("invalid port {port:?}")));
+    let number = |port: &str| {
+        port.parse::<u16>().map_err(|_| Status::bad_request(format!("invalid port {port:?}")))
+    };
     let numbers: Value = ports().map(number).collect::<Result<_, _>>()?;
     Ok((json!({"ports": numbers}), parameters::encode(ports().map(|port| ("port", port)))))
 }

@@ -17,14 +17,22 @@ use crate::{Api, Status};
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Brings objects of any version to one, with one call of the webhook if there is one. Converted objects are pruned.
-pub(crate) async fn convert(api: &Api, to: &CustomVersion, objects: &mut [Value]) -> Result<(), Status> {
-    let mut foreign: Vec<&mut Value> = objects.iter_mut().filter(|object| !to.is_version_of(object)).collect();
+pub(crate) async fn convert(
+    api: &Api,
+    to: &CustomVersion,
+    objects: &mut [Value],
+) -> Result<(), Status> {
+    let mut foreign: Vec<&mut Value> =
+        objects.iter_mut().filter(|object| !to.is_version_of(object)).collect();
     if !foreign.is_empty()
         && let Some(webhook) = to.resource().webhook()
     {
         let sent: Vec<Value> = foreign.iter().map(|object| Value::clone(object)).collect();
-        let failed = |why| Status::unknown(format!("conversion webhook for {} {why}", gvk(&sent[0])));
-        let converted = Box::pin(call(api, WebhookConversion::of(webhook), to.kind(), &sent)).await.map_err(failed)?;
+        let failed =
+            |why| Status::unknown(format!("conversion webhook for {} {why}", gvk(&sent[0])));
+        let converted = Box::pin(call(api, WebhookConversion::of(webhook), to.kind(), &sent))
+            .await
+            .map_err(failed)?;
         foreign.iter_mut().zip(converted).for_each(|(object, converted)| **object = converted);
     }
     for object in foreign {
@@ -34,14 +42,23 @@ pub(crate) async fn convert(api: &Api, to: &CustomVersion, objects: &mut [Value]
     Ok(())
 }
 
-async fn call(api: &Api, webhook: &WebhookConversion, to: &Kind, objects: &[Value]) -> Result<Vec<Value>, String> {
-    let endpoint =
-        Endpoint::from_client_config(webhook.client_config().json()).map_err(|error| format!("failed: {error}"))?;
+async fn call(
+    api: &Api,
+    webhook: &WebhookConversion,
+    to: &Kind,
+    objects: &[Value],
+) -> Result<Vec<Value>, String> {
+    let endpoint = Endpoint::from_client_config(webhook.client_config().json())
+        .map_err(|error| format!("failed: {error}"))?;
     let endpoint = endpoint.with_query(&format!("timeout={}s", TIMEOUT.as_secs()));
     let uid = api.config.uid();
     let review = conversion::review(webhook, &uid, to, objects);
     let body = api_json::to_vec(&review).map_err(|error| format!("failed: {error}"))?;
     let answer = endpoint.post_json(api, body, TIMEOUT).await;
     let answer = answer.map_err(|error| format!("failed: Post \"{endpoint}\": {error}"))?;
-    conversion::converted(&review, &api_json::from_slice(&answer).map_err(|error| format!("failed: {error}"))?, to)
+    conversion::converted(
+        &review,
+        &api_json::from_slice(&answer).map_err(|error| format!("failed: {error}"))?,
+        to,
+    )
 }

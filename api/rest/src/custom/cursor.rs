@@ -90,7 +90,9 @@ impl CustomCursor {
         let task = tokio::spawn(contain_future(Part::View, conversion));
         Box::pin(async move {
             let Ok(Ok(result)) = task.await else {
-                return Err(WatchError::Stopping("internal error in the conversion of an event".to_owned()));
+                return Err(WatchError::Stopping(
+                    "internal error in the conversion of an event".to_owned(),
+                ));
             };
             result
         })
@@ -114,8 +116,9 @@ impl CustomCursor {
 
     fn check_definition(&mut self) {
         let (snapshot, kind) = (self.api.store.snapshot(), self.version.kind());
-        let identity =
-            |resource: &CustomResource| (resource.crd().metadata.uid.clone(), resource.crd().metadata.generation);
+        let identity = |resource: &CustomResource| {
+            (resource.crd().metadata.uid.clone(), resource.crd().metadata.generation)
+        };
         let current = definitions::by_plural(&snapshot, kind.group, kind.plural);
         if current.is_none_or(|current| identity(&current) != identity(self.version.resource())) {
             self.outdated_at = Some(snapshot.revision());
@@ -127,7 +130,12 @@ impl CustomCursor {
 fn split_off_rest(version: &CustomVersion, batch: &mut EventBatch) -> Option<EventBatch> {
     let mut bytes = 0;
     let last = batch.events.windows(2).position(|pair| {
-        bytes += pair[0].previous.iter().chain([&pair[0].entry]).map(|entry| served_len(version, entry)).sum::<usize>();
+        bytes += pair[0]
+            .previous
+            .iter()
+            .chain([&pair[0].entry])
+            .map(|entry| served_len(version, entry))
+            .sum::<usize>();
         bytes >= BATCH_BYTES && pair[0].revision < pair[1].revision
     })?;
     let rest = EventBatch { events: batch.events.split_off(last + 1), progress: batch.progress };
@@ -135,9 +143,16 @@ fn split_off_rest(version: &CustomVersion, batch: &mut EventBatch) -> Option<Eve
     Some(rest)
 }
 
-async fn converted(api: Arc<Api>, version: CustomVersion, mut batch: EventBatch) -> Result<EventBatch, WatchError> {
-    let entries =
-        batch.events.iter_mut().flat_map(|event| event.previous.iter_mut().chain([&mut event.entry])).collect();
+async fn converted(
+    api: Arc<Api>,
+    version: CustomVersion,
+    mut batch: EventBatch,
+) -> Result<EventBatch, WatchError> {
+    let entries = batch
+        .events
+        .iter_mut()
+        .flat_map(|event| event.previous.iter_mut().chain([&mut event.entry]))
+        .collect();
     if let Err(status) = serve_all(&api, &version, entries).await {
         tracing::warn!(error = status.message, "ending a watch after an error");
         return Err(WatchError::Stopping(status.message));

@@ -20,8 +20,10 @@ pub(super) fn key(group: &str, plural: &str) -> String {
 
 /// The resource of a stored definition, if that is established.
 fn of_entry(entry: &Arc<Entry>) -> Option<Arc<CustomResource>> {
-    let parsed =
-        cached_forms::resident(entry, || ParsedDefinition::read(&entry.value(), entry.mod_revision))?.clone()?;
+    let parsed = cached_forms::resident(entry, || {
+        ParsedDefinition::read(&entry.value(), entry.mod_revision)
+    })?
+    .clone()?;
     let entry = entry.clone();
     Some(CustomResource::new(parsed, move || entry.bytes()))
 }
@@ -33,9 +35,14 @@ pub(crate) fn all(snapshot: &Snapshot) -> Vec<Arc<CustomResource>> {
 }
 
 /// The custom resource of a group and plural.
-pub(crate) fn by_plural(snapshot: &Snapshot, group: &str, plural: &str) -> Option<Arc<CustomResource>> {
+pub(crate) fn by_plural(
+    snapshot: &Snapshot,
+    group: &str,
+    plural: &str,
+) -> Option<Arc<CustomResource>> {
     // The plural `a.b` in the group `c` has the key of `a` in `b.c`, and is authorized as another resource.
-    of_entry(snapshot.get(key(group, plural).as_bytes())?).filter(|resource| resource.crd().spec.group == group)
+    of_entry(snapshot.get(key(group, plural).as_bytes())?)
+        .filter(|resource| resource.crd().spec.group == group)
 }
 
 /// The served version that a path names.
@@ -56,8 +63,12 @@ pub(crate) async fn resolve(
     }
     let mut found = by_resource(&api.store.snapshot(), resource);
     if found.is_none() && resource.group.contains('.') {
-        let newest = api.store.read(ReadLevel::Linearizable, Instant::now() + api.config.request_timeout).await;
-        found = by_resource(&newest.map_err(|error| Status::from_read_error(&error, None))?, resource);
+        let newest = api
+            .store
+            .read(ReadLevel::Linearizable, Instant::now() + api.config.request_timeout)
+            .await;
+        found =
+            by_resource(&newest.map_err(|error| Status::from_read_error(&error, None))?, resource);
     }
     Ok(found.map(|version| (version.kind(), Some(version))))
 }

@@ -60,7 +60,11 @@ struct Batch<'e> {
 }
 
 /// An entry as the kind of a request serves it.
-pub(crate) async fn served(api: &Api, context: &Context, entry: &Arc<Entry>) -> Result<Arc<Entry>, Status> {
+pub(crate) async fn served(
+    api: &Api,
+    context: &Context,
+    entry: &Arc<Entry>,
+) -> Result<Arc<Entry>, Status> {
     let mut entry = entry.clone();
     if let Some(version) = context.custom() {
         Box::pin(serve_all(api, version, vec![&mut entry])).await?;
@@ -71,9 +75,13 @@ pub(crate) async fn served(api: &Api, context: &Context, entry: &Arc<Entry>) -> 
 /// Whether an object was written in this version under the current definition, and so needs no substitute.
 pub(crate) fn is_served_as_stored(version: &CustomVersion, entry: &Entry) -> bool {
     let kind = version.kind();
-    let head = [r#"{"kind":""#, kind.kind, r#"","apiVersion":""#, kind.group, "/", kind.version, "\""];
+    let head =
+        [r#"{"kind":""#, kind.kind, r#"","apiVersion":""#, kind.group, "/", kind.version, "\""];
     entry.mod_revision > version.resource().revision()
-        && head.iter().try_fold(&*entry.value(), |rest, part| rest.strip_prefix(part.as_bytes())).is_some()
+        && head
+            .iter()
+            .try_fold(&*entry.value(), |rest, part| rest.strip_prefix(part.as_bytes()))
+            .is_some()
 }
 
 /// About the length of an object as a version serves it. The defaults of a later schema can make it many times longer.
@@ -101,7 +109,11 @@ pub(crate) fn cut_to_batch(version: &CustomVersion, entries: &mut Vec<Arc<Entry>
 }
 
 /// Replaces entries by what a version serves.
-pub(crate) async fn serve_all(api: &Api, version: &CustomVersion, entries: Vec<&mut Arc<Entry>>) -> Result<(), Status> {
+pub(crate) async fn serve_all(
+    api: &Api,
+    version: &CustomVersion,
+    entries: Vec<&mut Arc<Entry>>,
+) -> Result<(), Status> {
     let form = Form::Converted(version.kind().version, version.resource().revision());
     let mut batch = Batch::default();
     let mut awaited = Vec::new();
@@ -168,7 +180,12 @@ impl Conversion {
 }
 
 impl<'e> Batch<'e> {
-    async fn add(&mut self, api: &Api, version: &CustomVersion, miss: Miss<'e>) -> Result<(), Status> {
+    async fn add(
+        &mut self,
+        api: &Api,
+        version: &CustomVersion,
+        miss: Miss<'e>,
+    ) -> Result<(), Status> {
         self.bytes += miss.entry.value_len();
         self.misses.push(miss);
         if self.bytes >= BATCH_BYTES {
@@ -186,11 +203,15 @@ impl<'e> Batch<'e> {
         // These hold the compiled schemas for one batch, where the caller's may last as long as a watch.
         let versions: Vec<_> = version.resource().versions().collect();
         let version = version.without_schema();
-        let mut objects = misses.iter().map(|miss| decode(&versions, miss.entry)).collect::<Result<Vec<_>, _>>()?;
+        let mut objects = misses
+            .iter()
+            .map(|miss| decode(&versions, miss.entry))
+            .collect::<Result<Vec<_>, _>>()?;
         convert(api, &version, &mut objects).await?;
 
         for (Miss { entry, conversion, claim }, object) in misses.into_iter().zip(objects) {
-            let encoded = codec::serialize_unlimited(version.kind(), &object, codec::Undecoded::default())?;
+            let encoded =
+                codec::serialize_unlimited(version.kind(), &object, codec::Undecoded::default())?;
             let substitute = conversion.state.result.get_or_insert_with(|| {
                 if entry.same_as(&encoded.json) {
                     return (None, 0);

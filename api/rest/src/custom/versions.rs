@@ -33,7 +33,10 @@ impl Versions {
     pub(crate) fn of(context: &Context) -> Self {
         Self {
             builtin: Schema::of(context.kind).map(Builtin),
-            custom: context.custom().map(|own| own.resource().versions().collect()).unwrap_or_default(),
+            custom: context
+                .custom()
+                .map(|own| own.resource().versions().collect())
+                .unwrap_or_default(),
             conversions: Mutex::default(),
         }
     }
@@ -67,10 +70,14 @@ impl Converter for Versions {
         if let Some(builtin) = &self.builtin {
             return builtin.convert(object, from, to);
         }
-        if let Some(version) = self.custom(to).filter(|version| version.resource().webhook().is_some()) {
+        if let Some(version) =
+            self.custom(to).filter(|version| version.resource().webhook().is_some())
+        {
             let mut conversions = self.conversions.lock();
             let mut known = conversions.known.iter();
-            if let Some((_, converted)) = known.find(|(sent, answer)| version.is_version_of(answer) && sent == object) {
+            if let Some((_, converted)) =
+                known.find(|(sent, answer)| version.is_version_of(answer) && sent == object)
+            {
                 return converted.clone();
             }
             conversions.wanted.get_or_insert_with(|| (object.clone(), version.clone()));

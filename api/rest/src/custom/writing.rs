@@ -46,7 +46,12 @@ pub(crate) fn check_creation(api: &Api, context: &Context, name: &str) -> Result
         .as_ref()
         .map(|resource| resource.crd())
     {
-        Some(crd) if !crd.is_terminating() && crd.metadata.uid == version.resource().crd().metadata.uid => Ok(()),
+        Some(crd)
+            if !crd.is_terminating()
+                && crd.metadata.uid == version.resource().crd().metadata.uid =>
+        {
+            Ok(())
+        }
         _ => Err(Status::forbidden(
             context.kind,
             name,
@@ -64,7 +69,9 @@ pub(crate) async fn confirm_creation(
     revision: Revision,
 ) -> Result<(), WriteError> {
     let Err(refusal) = check_creation(api, context, name) else { return Ok(()) };
-    match Box::pin(propose(api, context, context.key(name), Expect::At(revision), Action::Delete)).await {
+    match Box::pin(propose(api, context, context.key(name), Expect::At(revision), Action::Delete))
+        .await
+    {
         Ok(_) => Err(WriteError::Final(refusal)),
         // The controller has found it.
         Err(WriteError::Refused(_)) => Ok(()),

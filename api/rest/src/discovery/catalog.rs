@@ -90,12 +90,20 @@ pub(super) struct GroupVersion {
 impl Group {
     /// `v1`, `apps/v1`
     pub(super) fn api_version(&self, version: &GroupVersion) -> String {
-        if self.name.is_empty() { version.name.clone() } else { format!("{}/{}", self.name, version.name) }
+        if self.name.is_empty() {
+            version.name.clone()
+        } else {
+            format!("{}/{}", self.name, version.name)
+        }
     }
 
     /// `api/v1`, `apis/apps/v1`
     pub(super) fn path(&self, version: &GroupVersion) -> String {
-        format!("{}/{}", if self.name.is_empty() { "api" } else { "apis" }, self.api_version(version))
+        format!(
+            "{}/{}",
+            if self.name.is_empty() { "api" } else { "apis" },
+            self.api_version(version)
+        )
     }
 }
 
@@ -109,7 +117,8 @@ pub(super) fn builtin_kinds() -> impl Iterator<Item = &'static Kind> {
             kind,
             singular: plural.trim_end_matches('s'),
             scope: if is_namespaced { Scope::Namespaced } else { Scope::Cluster },
-            schema: format!("io.k8s.api.{}.{version}.{kind}", group.trim_end_matches(".k8s.io")).leak(),
+            schema: format!("io.k8s.api.{}.{version}.{kind}", group.trim_end_matches(".k8s.io"))
+                .leak(),
             verbs: &["create"],
             ..Kind::BASE
         })
@@ -133,7 +142,11 @@ pub(super) fn groups_at(config: &Config, snapshot: &Snapshot) -> Vec<Group> {
     let mut builder = local(config, snapshot);
     for remote in remote_apis(snapshot) {
         let version = builder.version(&remote.group, &remote.version, remote.group_priority);
-        *version = GroupVersion { name: remote.version.clone(), remote: Some(remote), ..GroupVersion::default() };
+        *version = GroupVersion {
+            name: remote.version.clone(),
+            remote: Some(remote),
+            ..GroupVersion::default()
+        };
     }
     builder.sorted()
 }
@@ -141,7 +154,9 @@ pub(super) fn groups_at(config: &Config, snapshot: &Snapshot) -> Vec<Group> {
 /// Asks all aggregated APIs at once.
 pub(super) async fn fetch_remote(api: &Api, groups: &mut [Group], document: RemoteDocument) {
     let mut fetches = Vec::new();
-    for GroupVersion { remote, fetched, .. } in groups.iter_mut().flat_map(|group| &mut group.versions) {
+    for GroupVersion { remote, fetched, .. } in
+        groups.iter_mut().flat_map(|group| &mut group.versions)
+    {
         if let Some(remote) = remote {
             fetches.push(async move { *fetched = remote.part_of(api, document).await });
         }
@@ -150,10 +165,15 @@ pub(super) async fn fetch_remote(api: &Api, groups: &mut [Group], document: Remo
 }
 
 /// One kind of each version that masters serve themselves, with the priorities of its group and its version.
-pub(crate) fn local_versions(config: &Config, snapshot: &Snapshot) -> Vec<(&'static Kind, i64, i64)> {
+pub(crate) fn local_versions(
+    config: &Config,
+    snapshot: &Snapshot,
+) -> Vec<(&'static Kind, i64, i64)> {
     versions(&local(config, snapshot).sorted())
         .filter(|(group, _)| group.name != API_SERVICE_GROUP)
-        .map(|(group, version)| (version.kinds[0], group.priority, version_priority(version.kinds[0])))
+        .map(|(group, version)| {
+            (version.kinds[0], group.priority, version_priority(version.kinds[0]))
+        })
         .collect()
 }
 
@@ -174,7 +194,11 @@ fn local(config: &Config, snapshot: &Snapshot) -> Builder {
     for kind in builtin_kinds().filter(|kind| config.serves(kind)) {
         let known = BUILTIN_PRIORITIES.iter().find(|(group, _)| *group == kind.group);
         builder
-            .version(kind.group, kind.version, known.map_or(CUSTOM_PRIORITY, |(_, priority)| *priority))
+            .version(
+                kind.group,
+                kind.version,
+                known.map_or(CUSTOM_PRIORITY, |(_, priority)| *priority),
+            )
             .kinds
             .push(kind);
     }
@@ -202,10 +226,13 @@ impl Builder {
             versions: Vec::new(),
         });
         group.priority = group.priority.max(priority);
-        let place = group.versions.iter().position(|known| known.name == name).unwrap_or_else(|| {
-            group.versions.push(GroupVersion { name: name.to_owned(), ..GroupVersion::default() });
-            group.versions.len() - 1
-        });
+        let place =
+            group.versions.iter().position(|known| known.name == name).unwrap_or_else(|| {
+                group
+                    .versions
+                    .push(GroupVersion { name: name.to_owned(), ..GroupVersion::default() });
+                group.versions.len() - 1
+            });
         &mut group.versions[place]
     }
 
@@ -215,7 +242,12 @@ impl Builder {
         for group in &mut groups {
             group.versions.sort_by_cached_key(|known| version::priority(&known.name));
             group.versions.sort_by_key(|known| {
-                Reverse(known.remote.as_ref().map_or(VERSION_PRIORITY, |remote| remote.version_priority))
+                Reverse(
+                    known
+                        .remote
+                        .as_ref()
+                        .map_or(VERSION_PRIORITY, |remote| remote.version_priority),
+                )
             });
         }
         groups

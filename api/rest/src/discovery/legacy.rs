@@ -12,19 +12,24 @@ use super::catalog::{self, Group, GroupVersion};
 pub(super) fn document(groups: &[Group], path: &str) -> Option<Value> {
     let mut named = groups.iter().filter(|group| !group.name.is_empty());
     if path == "api" {
-        return Some(json!({"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []}));
+        return Some(
+            json!({"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []}),
+        );
     }
     if path == "apis" {
         return Some(
             json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": named.map(group).collect::<Value>()}),
         );
     }
-    if let Some(mut found) = named.find(|group| path.strip_prefix("apis/") == Some(&group.name)).map(group) {
+    if let Some(mut found) =
+        named.find(|group| path.strip_prefix("apis/") == Some(&group.name)).map(group)
+    {
         found["kind"] = "APIGroup".into();
         found["apiVersion"] = "v1".into();
         return Some(found);
     }
-    let (group, version) = catalog::versions(groups).find(|(group, version)| group.path(version) == path)?;
+    let (group, version) =
+        catalog::versions(groups).find(|(group, version)| group.path(version) == path)?;
     Some(
         json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": group.api_version(version), "resources": resources(version)}),
     )
@@ -40,7 +45,10 @@ fn resources(version: &GroupVersion) -> Vec<Value> {
     let mut resources = Vec::new();
     for kind in &version.kinds {
         let custom = version.custom.iter().find(|custom| custom.kind().is(kind));
-        resources.push(resource(kind, custom.map_or(kind.stored(), |custom| custom.resource().storage().kind())));
+        resources.push(resource(
+            kind,
+            custom.map_or(kind.stored(), |custom| custom.resource().storage().kind()),
+        ));
         for sub in kind.subresources {
             let mut found = json!({
                 "name": format!("{}/{}", kind.plural, sub.name), "singularName": "", "namespaced": kind.namespaced(),
@@ -67,7 +75,10 @@ fn resource(kind: &Kind, stored: &Kind) -> Value {
         found["categories"] = json!(kind.categories);
     }
     if kind.verbs.contains(&"watch") {
-        let digest = digest(&SHA256, format!("{}/{}/{}", stored.group, stored.version, stored.kind).as_bytes());
+        let digest = digest(
+            &SHA256,
+            format!("{}/{}/{}", stored.group, stored.version, stored.kind).as_bytes(),
+        );
         found["storageVersionHash"] = STANDARD.encode(&digest.as_ref()[..8]).into();
     }
     found

@@ -20,11 +20,20 @@ use crate::request::header::text;
 use crate::{Api, GIT_VERSION, Status, response};
 
 /// The document at a path; `None` where there is none.
-pub(crate) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMap) -> Result<Option<Response>, Status> {
+pub(crate) async fn serve(
+    api: &Api,
+    path: &str,
+    query: &str,
+    headers: &HeaderMap,
+) -> Result<Option<Response>, Status> {
     let relative = path.strip_prefix('/').unwrap_or(path).trim_end_matches('/');
     let document = match relative.split_once('/').unwrap_or((relative, "")) {
-        ("openapi", rest) if !rest.is_empty() => return openapi::serve(api, rest, query, headers).await.map(Some),
-        ("api" | "apis", _) => return Ok(discovery(api, catalog::groups(api).await, relative, headers).await),
+        ("openapi", rest) if !rest.is_empty() => {
+            return openapi::serve(api, rest, query, headers).await.map(Some);
+        }
+        ("api" | "apis", _) => {
+            return Ok(discovery(api, catalog::groups(api).await, relative, headers).await);
+        }
         ("version", "") => version(),
         ("", "") => paths(&catalog::groups(api).await),
         _ => return Ok(openid::serve(api, path)),
@@ -33,21 +42,40 @@ pub(crate) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMa
 }
 
 /// A document under `/api` or `/apis`, by the definitions of a snapshot.
-pub(crate) async fn serve_at(api: &Api, definitions: &Snapshot, path: &str, headers: &HeaderMap) -> Option<Response> {
-    discovery(api, catalog::groups_at(&api.config, definitions), path.trim_matches('/'), headers).await
+pub(crate) async fn serve_at(
+    api: &Api,
+    definitions: &Snapshot,
+    path: &str,
+    headers: &HeaderMap,
+) -> Option<Response> {
+    discovery(api, catalog::groups_at(&api.config, definitions), path.trim_matches('/'), headers)
+        .await
 }
 
-async fn discovery(api: &Api, mut groups: Vec<catalog::Group>, path: &str, headers: &HeaderMap) -> Option<Response> {
+async fn discovery(
+    api: &Api,
+    mut groups: Vec<catalog::Group>,
+    path: &str,
+    headers: &HeaderMap,
+) -> Option<Response> {
     let Some((version, media_type)) =
         aggregated::negotiate(text(headers, header::ACCEPT)).filter(|_| !path.contains('/'))
     else {
-        return Some(response::json(StatusCode::OK, legacy::document(&groups, path)?.to_string(), &[]));
+        return Some(response::json(
+            StatusCode::OK,
+            legacy::document(&groups, path)?.to_string(),
+            &[],
+        ));
     };
     groups.retain(|group| group.name.is_empty() == (path == "api"));
     catalog::fetch_remote(api, &mut groups, RemoteDocument::Discovery).await;
     let document = aggregated::document(groups.iter(), version).to_string();
     let hash = api_schema::openapi::hash(document.as_bytes());
-    Some(etag::respond(media_type, &hash, (!etag::is_known(headers, &hash)).then(|| document.into())))
+    Some(etag::respond(
+        media_type,
+        &hash,
+        (!etag::is_known(headers, &hash)).then(|| document.into()),
+    ))
 }
 
 fn paths(groups: &[catalog::Group]) -> Value {
@@ -63,9 +91,11 @@ fn paths(groups: &[catalog::Group]) -> Value {
         "/readyz",
         "/version",
     ];
-    let of_groups = catalog::versions(groups)
-        .flat_map(|(group, version)| [format!("/apis/{}", group.name), format!("/{}", group.path(version))]);
-    let paths: std::collections::BTreeSet<String> = of_groups.chain(fixed.map(str::to_owned)).collect();
+    let of_groups = catalog::versions(groups).flat_map(|(group, version)| {
+        [format!("/apis/{}", group.name), format!("/{}", group.path(version))]
+    });
+    let paths: std::collections::BTreeSet<String> =
+        of_groups.chain(fixed.map(str::to_owned)).collect();
     json!({"paths": paths})
 }
 

@@ -27,15 +27,25 @@ const FOR_EVER: &str = "public, max-age=31536000, immutable";
 
 /// Stands for what this build puts into any document: its version, its types and its kinds.
 static BUILD_HASH: LazyLock<String> = LazyLock::new(|| {
-    let kinds = catalog::builtin_kinds().map(|kind| format!("{}{:?}{:?}", kind.schema, kind.verbs, kind.subresources));
+    let kinds = catalog::builtin_kinds()
+        .map(|kind| format!("{}{:?}{:?}", kind.schema, kind.verbs, kind.subresources));
     openapi::hash(
-        kinds.chain([openapi::tables_hash(), env!("CARGO_PKG_VERSION").to_owned()]).collect::<String>().as_bytes(),
+        kinds
+            .chain([openapi::tables_hash(), env!("CARGO_PKG_VERSION").to_owned()])
+            .collect::<String>()
+            .as_bytes(),
     )
 });
 
 /// The answer to a path below `/openapi/`.
-pub(super) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMap) -> Result<Response, Status> {
-    let media_type = media_type(path, text(headers, header::ACCEPT)).ok_or_else(Status::not_acceptable)?;
+pub(super) async fn serve(
+    api: &Api,
+    path: &str,
+    query: &str,
+    headers: &HeaderMap,
+) -> Result<Response, Status> {
+    let media_type =
+        media_type(path, text(headers, header::ACCEPT)).ok_or_else(Status::not_acceptable)?;
     let mut groups = catalog::groups(api).await;
     match path {
         "v2" => catalog::fetch_remote(api, &mut groups, RemoteDocument::Swagger).await,
@@ -59,12 +69,23 @@ pub(super) async fn serve(api: &Api, path: &str, query: &str, headers: &HeaderMa
 fn find(api: &Api, groups: &[Group], path: &str, media_type: &str) -> Option<(String, Document)> {
     match path {
         "v2" => {
-            let custom: Vec<_> = catalog::versions(groups).flat_map(|(_, version)| &version.custom).cloned().collect();
-            let remote: Vec<_> = catalog::versions(groups).filter_map(|(_, version)| version.fetched.clone()).collect();
-            let builtin: Vec<_> = catalog::builtin_kinds().filter(|kind| api.config.serves(kind)).collect();
+            let custom: Vec<_> = catalog::versions(groups)
+                .flat_map(|(_, version)| &version.custom)
+                .cloned()
+                .collect();
+            let remote: Vec<_> = catalog::versions(groups)
+                .filter_map(|(_, version)| version.fetched.clone())
+                .collect();
+            let builtin: Vec<_> =
+                catalog::builtin_kinds().filter(|kind| api.config.serves(kind)).collect();
             Some((
                 hash(&format!("{media_type}{}", json!(remote)), &builtin, &custom),
-                Document::Swagger { builtin, custom, remote, is_protobuf: media_type == SWAGGER_PROTOBUF },
+                Document::Swagger {
+                    builtin,
+                    custom,
+                    remote,
+                    is_protobuf: media_type == SWAGGER_PROTOBUF,
+                },
             ))
         }
         "v3" => {
@@ -73,14 +94,18 @@ fn find(api: &Api, groups: &[Group], path: &str, media_type: &str) -> Option<(St
         }
         _ => {
             let path = path.strip_prefix("v3/")?;
-            let Some((_, version)) = catalog::versions(groups).find(|(group, version)| group.path(version) == path)
+            let Some((_, version)) =
+                catalog::versions(groups).find(|(group, version)| group.path(version) == path)
             else {
                 let document = openapi::v3_discovery(&kinds(groups), path)?;
                 return Some((hash(path, &[], &[]), Document::Small(document.chunks().concat())));
             };
             Some((
                 hash(path, &version.kinds, &version.custom),
-                Document::GroupVersion { kinds: version.kinds.clone(), custom: version.custom.clone() },
+                Document::GroupVersion {
+                    kinds: version.kinds.clone(),
+                    custom: version.custom.clone(),
+                },
             ))
         }
     }
@@ -92,13 +117,16 @@ fn hash(name: &str, kinds: &[&Kind], custom: &[CustomVersion]) -> String {
         .iter()
         .map(CustomVersion::resource)
         .map(|resource| format!("{}@{},", resource.crd().metadata.uid, resource.revision()));
-    openapi::hash(format!("{}{name}{served}{}", *BUILD_HASH, definitions.collect::<String>()).as_bytes())
+    openapi::hash(
+        format!("{}{name}{served}{}", *BUILD_HASH, definitions.collect::<String>()).as_bytes(),
+    )
 }
 
 fn index(groups: &[Group]) -> Value {
     let paths = catalog::versions(groups).filter_map(|(group, version)| {
         let path = group.path(version);
-        let url = format!("/openapi/v3/{path}?hash={}", hash(&path, &version.kinds, &version.custom));
+        let url =
+            format!("/openapi/v3/{path}?hash={}", hash(&path, &version.kinds, &version.custom));
         let url = if version.remote.is_some() { version.fetched.clone()? } else { url.into() };
         Some((path, json!({"serverRelativeURL": url})))
     });
@@ -112,7 +140,12 @@ fn index(groups: &[Group]) -> Value {
 /// One built-in kind of each group.
 fn kinds(groups: &[Group]) -> Vec<&'static Kind> {
     let of_group = |group: &Group| {
-        group.versions.iter().flat_map(|version| &version.kinds).find(|kind| !kind.is_custom()).copied()
+        group
+            .versions
+            .iter()
+            .flat_map(|version| &version.kinds)
+            .find(|kind| !kind.is_custom())
+            .copied()
     };
     groups.iter().filter_map(of_group).collect()
 }
@@ -124,7 +157,9 @@ fn media_type(document: &str, accept: &str) -> Option<&'static str> {
     }
     accept.split(',').find_map(|clause| match clause.split(';').next().unwrap_or_default().trim() {
         "application/json" | "application/*" | "*/*" => Some("application/json"),
-        SWAGGER_PROTOBUF | "application/com.github.proto-openapi.spec.v2@v1.0+protobuf" if document == "v2" => {
+        SWAGGER_PROTOBUF | "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"
+            if document == "v2" =>
+        {
             Some(SWAGGER_PROTOBUF)
         }
         _ => None,

@@ -61,7 +61,11 @@ pub(crate) struct OpenApiWriter {
 
 impl OpenApiWriter {
     /// The body of the document with this hash.
-    pub(super) async fn body(self: &Arc<Self>, hash: &str, document: Document) -> Result<Body, BoxError> {
+    pub(super) async fn body(
+        self: &Arc<Self>,
+        hash: &str,
+        document: Document,
+    ) -> Result<Body, BoxError> {
         let sections = |custom: &[CustomVersion], section| -> Vec<Piece> {
             custom.iter().map(|version| Piece::Custom(version.clone(), section)).collect()
         };
@@ -69,17 +73,27 @@ impl OpenApiWriter {
             Document::Small(text) => return Ok(text.into()),
             Document::Swagger { builtin, custom, remote, is_protobuf } => {
                 let name = if is_protobuf { "v2 protobuf" } else { "v2 JSON" }.to_owned();
-                let outline =
-                    self.outline(name, hash, move |this| this.swagger(&builtin, &remote, is_protobuf)).await?;
+                let outline = self
+                    .outline(name, hash, move |this| this.swagger(&builtin, &remote, is_protobuf))
+                    .await?;
                 if is_protobuf {
                     (outline, sections(&custom, Section::V2Protobuf), Vec::new())
                 } else {
-                    (outline, sections(&custom, Section::V2Paths), sections(&custom, Section::V2Schemas))
+                    (
+                        outline,
+                        sections(&custom, Section::V2Paths),
+                        sections(&custom, Section::V2Schemas),
+                    )
                 }
             }
             Document::GroupVersion { kinds, custom } => {
-                let outline = self.outline(openapi::v3_key(&kinds), "", move |_| openapi::v3(&kinds)).await?;
-                (outline, sections(&custom, Section::V3Paths), sections(&custom, Section::V3Schemas))
+                let outline =
+                    self.outline(openapi::v3_key(&kinds), "", move |_| openapi::v3(&kinds)).await?;
+                (
+                    outline,
+                    sections(&custom, Section::V3Paths),
+                    sections(&custom, Section::V3Schemas),
+                )
             }
         };
 
@@ -100,8 +114,11 @@ impl OpenApiWriter {
         let text = match version.cached_openapi(section) {
             Some(text) => text,
             None => {
-                let write =
-                    move |_: &Self| version.cached_openapi(section).unwrap_or_else(|| version.write_openapi(section));
+                let write = move |_: &Self| {
+                    version
+                        .cached_openapi(section)
+                        .unwrap_or_else(|| version.write_openapi(section))
+                };
                 self.in_turn(write).await?
             }
         };
@@ -195,7 +212,10 @@ mod tests {
             for subresources in [json!({}), json!({"status": {}}), json!({"scale": {}})] {
                 let kinds = vec![custom_kind(group, &subresources)];
                 let expected = openapi::v3(&kinds).chunks().concat();
-                let body = writer.body(group, Document::GroupVersion { kinds, custom: Vec::new() }).await.unwrap();
+                let body = writer
+                    .body(group, Document::GroupVersion { kinds, custom: Vec::new() })
+                    .await
+                    .unwrap();
                 assert_eq!(axum::body::to_bytes(body, usize::MAX).await.unwrap(), expected);
             }
         }

@@ -12,8 +12,11 @@ use crate::storage::cached_forms::decoded;
 
 const KEY: &str = "/registry/core/configmaps/kube-system/extension-apiserver-authentication";
 
-pub(super) const CONTROLLER: Controller =
-    Controller { name: "cluster-authentication-trust", prefixes: &[KEY], reconcile: |pass| Box::pin(reconcile(pass)) };
+pub(super) const CONTROLLER: Controller = Controller {
+    name: "cluster-authentication-trust",
+    prefixes: &[KEY],
+    reconcile: |pass| Box::pin(reconcile(pass)),
+};
 
 async fn reconcile(pass: Pass<'_>) -> Reconciled {
     let (config, list) = (&pass.api.config, |item: &str| Value::from([item]).to_string());
@@ -30,8 +33,9 @@ async fn reconcile(pass: Pass<'_>) -> Reconciled {
             "requestheader-extra-headers-prefix" => list("X-Remote-Extra-"),
         },
     });
-    let is_complete =
-        |stored: &ConfigMap| wanted.data().iter().all(|(key, value)| stored.data().get(key) == Some(value));
+    let is_complete = |stored: &ConfigMap| {
+        wanted.data().iter().all(|(key, value)| stored.data().get(key) == Some(value))
+    };
     let verb = match pass.snapshot.get(KEY.as_bytes()) {
         None => Verb::Create(wanted.json().clone()),
         Some(stored) if is_complete(ConfigMap::of(&decoded(stored))) => return Ok(None),

@@ -20,16 +20,25 @@ const PERIOD_UNAVAILABLE: Duration = Duration::from_secs(1);
 const PROBES: usize = 5;
 const PROBE_LIMIT: Duration = Duration::from_secs(5);
 
-pub(super) const CONTROLLER: Controller =
-    Controller { name: "available-condition", prefixes: &[API_SERVICES], reconcile: |pass| Box::pin(reconcile(pass)) };
+pub(super) const CONTROLLER: Controller = Controller {
+    name: "available-condition",
+    prefixes: &[API_SERVICES],
+    reconcile: |pass| Box::pin(reconcile(pass)),
+};
 
 async fn reconcile(pass: Pass<'_>) -> Reconciled {
     let mut remotes = remote_apis(&pass.snapshot);
     remotes.retain(|remote| !remote.is_builtin_metrics());
-    let checks: Vec<_> = remotes.iter().map(|remote| contain_future(Part::Controller, check(&pass, remote))).collect();
+    let checks: Vec<_> = remotes
+        .iter()
+        .map(|remote| contain_future(Part::Controller, check(&pass, remote)))
+        .collect();
     // One that panicked is checked again with the others.
     join_all(checks).await.into_iter().flatten().collect::<Result<(), _>>()?;
-    Ok(remotes.iter().map(|remote| if remote.is_available() { PERIOD } else { PERIOD_UNAVAILABLE }).min())
+    Ok(remotes
+        .iter()
+        .map(|remote| if remote.is_available() { PERIOD } else { PERIOD_UNAVAILABLE })
+        .min())
 }
 
 async fn check(pass: &Pass<'_>, remote: &RemoteApi) -> Result<(), Status> {
@@ -47,12 +56,16 @@ async fn check(pass: &Pass<'_>, remote: &RemoteApi) -> Result<(), Status> {
         let labels = [("name", object.metadata().name().to_owned()), ("reason", reason.to_owned())];
         pass.api.metrics.aggregated_api_outages.get_or_create(&labels).inc();
     }
-    let mut new =
-        typed!(APIServiceCondition { type: "Available", status, last_transition_time: null, reason, message });
+    let mut new = typed!(APIServiceCondition { type: "Available", status, last_transition_time: null, reason, message });
     new.stamp_transition(old.present(), pass.api.now_us());
     let others = object.status().conditions().iter().filter(|condition| *condition != old);
     let conditions: ListOf<APIServiceCondition> = [&new].into_iter().chain(others).collect();
-    pass.patch_status(&API_SERVICE, object.metadata(), typed!(APIService { status: { conditions } })).await
+    pass.patch_status(
+        &API_SERVICE,
+        object.metadata(),
+        typed!(APIService { status: { conditions } }),
+    )
+    .await
 }
 
 /// A sound server gets one request.
@@ -69,8 +82,14 @@ fn explain(service: &ServiceReference, error: &DialError) -> (&'static str, Stri
     let service = format!("service/{} in {:?}", service.name(), service.namespace());
     match error {
         DialError::NoService(_) => ("ServiceNotFound", format!("{service} is not present")),
-        DialError::NoPort { port, .. } => ("ServicePortError", format!("{service} is not listening on port {port}")),
-        DialError::NoEndpoints(_) => ("MissingEndpoints", format!("endpointslices for {service} have no addresses")),
-        _ => ("FailedDiscoveryCheck", format!("failing or missing response from {service}: {error}")),
+        DialError::NoPort { port, .. } => {
+            ("ServicePortError", format!("{service} is not listening on port {port}"))
+        }
+        DialError::NoEndpoints(_) => {
+            ("MissingEndpoints", format!("endpointslices for {service} have no addresses"))
+        }
+        _ => {
+            ("FailedDiscoveryCheck", format!("failing or missing response from {service}: {error}"))
+        }
     }
 }

@@ -41,7 +41,8 @@ impl Api {
     pub fn run_extension_controllers(&self, epoch: Option<Epoch>) -> BoxFuture<'_, Infallible> {
         Box::pin(async move {
             if self.config.access.stores_defaults {
-                let optional = self.config.writes_policy_status.then_some(&policy_status::CONTROLLER);
+                let optional =
+                    self.config.writes_policy_status.then_some(&policy_status::CONTROLLER);
                 let running = MANDATORY.into_iter().chain(optional).map(|controller| {
                     let span = tracing::info_span!(target: "trireme_span", "reconcile", controller = controller.name);
                     run(self, controller, epoch).instrument(span)
@@ -57,16 +58,22 @@ async fn run(api: &Api, controller: &Controller, epoch: Option<Epoch>) {
     loop {
         let pass = Pass { api, epoch, snapshot: api.store.snapshot() };
         let revision = pass.snapshot.revision();
-        let again = match contain_future(Part::Controller, async { (controller.reconcile)(pass).await }).await {
-            Ok(Ok(again)) => again,
-            Ok(Err(status)) => {
-                tracing::debug!(error = status.message, "reconciliation failed");
-                Some(RETRY)
-            }
-            Err(_) => Some(RETRY_AFTER_PANIC),
-        };
-        let changes: Vec<_> =
-            controller.prefixes.iter().map(|prefix| Box::pin(changed(api, prefix, revision))).collect();
+        let again =
+            match contain_future(Part::Controller, async { (controller.reconcile)(pass).await })
+                .await
+            {
+                Ok(Ok(again)) => again,
+                Ok(Err(status)) => {
+                    tracing::debug!(error = status.message, "reconciliation failed");
+                    Some(RETRY)
+                }
+                Err(_) => Some(RETRY_AFTER_PANIC),
+            };
+        let changes: Vec<_> = controller
+            .prefixes
+            .iter()
+            .map(|prefix| Box::pin(changed(api, prefix, revision)))
+            .collect();
         // A change, a watch that ended, and the time all call for a pass.
         drop(timeout(again.unwrap_or(Duration::MAX), select_all(changes)).await);
         sleep(PAUSE).await;

@@ -34,12 +34,18 @@ pub(super) struct Pass<'a> {
 impl Pass<'_> {
     /// The objects of a kind, decoded one at a time.
     pub(super) fn all<V: View>(&self, kind: &Kind) -> impl Iterator<Item = V> + use<V> {
-        let entries: Vec<_> = self.snapshot.range(kind.key_prefix().as_bytes(), None).cloned().collect();
+        let entries: Vec<_> =
+            self.snapshot.range(kind.key_prefix().as_bytes(), None).cloned().collect();
         entries.into_iter().map(|entry| V::from_json(decoded(&entry)))
     }
 
     /// Carries out a request for an object.
-    pub(super) async fn call(&self, kind: &Kind, object: &ObjectMeta, verb: Verb) -> Result<(), Status> {
+    pub(super) async fn call(
+        &self,
+        kind: &Kind,
+        object: &ObjectMeta,
+        verb: Verb,
+    ) -> Result<(), Status> {
         let caller = Caller {
             identity: Identity::api_server(),
             manager: "kube-apiserver".to_owned(),
@@ -48,15 +54,28 @@ impl Pass<'_> {
             trusted: false,
         };
         let [namespace, name] = [object.namespace(), object.name()].map(str::to_owned);
-        Box::pin(self.api.call(&caller, &Address { group: kind.group, plural: kind.plural, namespace, name }, verb))
-            .await
-            .map(drop)
+        Box::pin(self.api.call(
+            &caller,
+            &Address { group: kind.group, plural: kind.plural, namespace, name },
+            verb,
+        ))
+        .await
+        .map(drop)
     }
 
     /// Merges a patch into the status of an object, unless the object has changed.
-    pub(super) async fn patch_status(&self, kind: &Kind, object: &ObjectMeta, patch: impl View) -> Result<(), Status> {
-        self.call(kind, object, Verb::Merge { subresource: "status", patch: patch.into_json(), at: revision(object) })
-            .await
+    pub(super) async fn patch_status(
+        &self,
+        kind: &Kind,
+        object: &ObjectMeta,
+        patch: impl View,
+    ) -> Result<(), Status> {
+        self.call(
+            kind,
+            object,
+            Verb::Merge { subresource: "status", patch: patch.into_json(), at: revision(object) },
+        )
+        .await
     }
 }
 

@@ -25,19 +25,27 @@ async fn reconcile(pass: Pass<'_>) -> Reconciled {
     let mut unwanted = Vec::new();
     for object in pass.all::<APIService>(&API_SERVICE) {
         let is_wanted = missing.remove(object.metadata().name()).is_some();
-        if !is_wanted && object.metadata().labels().contains_key(LABEL) && !object.spec().service().is_present() {
+        if !is_wanted
+            && object.metadata().labels().contains_key(LABEL)
+            && !object.spec().service().is_present()
+        {
             unwanted.push(object);
         }
     }
 
     let mut calls = Vec::new();
     for object in &unwanted {
-        let verb = Verb::Delete { uid: None, at: revision(object.metadata()), grace_period_s: None, propagation: None };
+        let verb = Verb::Delete {
+            uid: None,
+            at: revision(object.metadata()),
+            grace_period_s: None,
+            propagation: None,
+        };
         calls.push(pass.call(&API_SERVICE, object.metadata(), verb));
     }
-    calls.extend(
-        missing.values().map(|object| pass.call(&API_SERVICE, object.metadata(), Verb::Create(object.json().clone()))),
-    );
+    calls.extend(missing.values().map(|object| {
+        pass.call(&API_SERVICE, object.metadata(), Verb::Create(object.json().clone()))
+    }));
     join_all(calls).await.into_iter().collect::<Result<(), _>>().map(|()| None)
 }
 

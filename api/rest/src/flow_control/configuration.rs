@@ -73,7 +73,8 @@ impl Configuration {
 
     /// The part of all seats that a level always has.
     pub(crate) fn nominal_seats(&self, level: &PriorityLevel, seats: usize) -> usize {
-        (seats * level.shares).div_ceil(self.levels.values().map(|level| level.shares).sum::<usize>().max(1))
+        (seats * level.shares)
+            .div_ceil(self.levels.values().map(|level| level.shares).sum::<usize>().max(1))
     }
 
     /// Sets the limits of the levels when that is due: to its own seats a level that wanted more gets some that others left
@@ -84,13 +85,19 @@ impl Configuration {
             return;
         }
         // A demand from before a change, or from before a quiet time, says nothing about the next period.
-        let is_demand_known = shared_at.replace(Instant::now()).is_some_and(|at| at.elapsed() < 2 * BORROWING_PERIOD);
+        let is_demand_known =
+            shared_at.replace(Instant::now()).is_some_and(|at| at.elapsed() < 2 * BORROWING_PERIOD);
         let (mut idle, mut claims) = (0, Vec::new());
-        for (level, queues) in self.levels.values().filter_map(|level| Some((level, level.queues.as_ref()?))) {
-            let (nominal, demand) = (self.nominal_seats(level, seats), queues.lock().take_peak_demand());
+        for (level, queues) in
+            self.levels.values().filter_map(|level| Some((level, level.queues.as_ref()?)))
+        {
+            let (nominal, demand) =
+                (self.nominal_seats(level, seats), queues.lock().take_peak_demand());
             idle += nominal.saturating_sub(demand).min(nominal * level.lendable_percent / 100);
-            let allowed = level.borrowing_limit_percent.map_or(seats, |percent| nominal * percent / 100);
-            let wanted = if is_demand_known { demand.saturating_sub(nominal).min(allowed) } else { 0 };
+            let allowed =
+                level.borrowing_limit_percent.map_or(seats, |percent| nominal * percent / 100);
+            let wanted =
+                if is_demand_known { demand.saturating_sub(nominal).min(allowed) } else { 0 };
             claims.push((wanted, nominal, queues));
         }
         // Max-min fairness: the smallest claims first, each at most an equal part of what is left.
@@ -115,7 +122,8 @@ impl Index for Configuration {
             self.schemas.extend(object.map(|object| Arc::new(FlowSchema::read(&object))));
             self.schemas.sort_by(|a, b| (a.precedence, &a.name).cmp(&(b.precedence, &b.name)));
         } else {
-            let queues = self.levels.remove(&name).and_then(|level| level.queues).unwrap_or_default();
+            let queues =
+                self.levels.remove(&name).and_then(|level| level.queues).unwrap_or_default();
             self.levels.extend(object.map(|object| (name, PriorityLevel::read(&object, queues))));
             *self.shared_at.get_mut() = None;
         }
@@ -137,7 +145,9 @@ impl PriorityLevel {
             uid: uid_of(object),
             shares: number(spec, "nominalConcurrencyShares"),
             lendable_percent: number(spec, "lendablePercent"),
-            borrowing_limit_percent: spec.get("borrowingLimitPercent").map(|_| number(spec, "borrowingLimitPercent")),
+            borrowing_limit_percent: spec
+                .get("borrowingLimitPercent")
+                .map(|_| number(spec, "borrowingLimitPercent")),
             queues: is_limited.then_some(queues),
         }
     }
@@ -158,13 +168,19 @@ mod tests {
                 "limitResponse": {"queuing": {"queues": 1, "handSize": 1, "queueLengthLimit": 50}},
             });
             let queues = Arc::<Mutex<QueueSet>>::default();
-            let level = PriorityLevel::read(&json!({"spec": {"type": "Limited", "limited": limited}}), queues.clone());
+            let level = PriorityLevel::read(
+                &json!({"spec": {"type": "Limited", "limited": limited}}),
+                queues.clone(),
+            );
             configuration.levels.insert(name.to_owned(), level);
             (0..demand).for_each(|_| drop(queues.lock().enqueue_request(0).unwrap()));
         }
         for expected in [[10, 10, 10], [12, 16, 10]] {
             configuration.share_seats(30);
-            let limits = configuration.levels.values().map(|level| level.queues.as_ref().unwrap().lock().limit());
+            let limits = configuration
+                .levels
+                .values()
+                .map(|level| level.queues.as_ref().unwrap().lock().limit());
             assert_eq!(limits.collect::<Vec<_>>(), expected);
             tokio::time::advance(BORROWING_PERIOD).await;
         }

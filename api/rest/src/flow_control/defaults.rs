@@ -12,8 +12,7 @@ pub(crate) fn priority_levels() -> Vec<Value> {
         json!({"type": "Queue", "queuing": queuing})
     };
     let limited = |name, shares: u32, lendable: u32, response: Value| {
-        let limited =
-            json!({"nominalConcurrencyShares": shares, "lendablePercent": lendable, "limitResponse": response});
+        let limited = json!({"nominalConcurrencyShares": shares, "lendablePercent": lendable, "limitResponse": response});
         object(LEVEL, name, &json!({"type": "Limited", "limited": limited}))
     };
     vec![
@@ -35,7 +34,8 @@ pub(crate) fn priority_levels() -> Vec<Value> {
 pub(crate) fn flow_schemas() -> Vec<Value> {
     let group = |name: &str| json!({"kind": "Group", "group": {"name": name}});
     let user = |name: &str| json!({"kind": "User", "user": {"name": name}});
-    let (manager, scheduler) = (user("system:kube-controller-manager"), user("system:kube-scheduler"));
+    let (manager, scheduler) =
+        (user("system:kube-controller-manager"), user("system:kube-scheduler"));
     let (nodes, accounts) = (group("system:nodes"), group("system:serviceaccounts"));
     let of_system = json!({"kind": "ServiceAccount", "serviceAccount": {"namespace": "kube-system", "name": "*"}});
     let everybody = [&group("system:unauthenticated"), &group("system:authenticated")];
@@ -51,9 +51,9 @@ pub(crate) fn flow_schemas() -> Vec<Value> {
         })
     };
     let all_paths = json!({"verbs": ["*"], "nonResourceURLs": ["*"]});
-    let all = json!({"resourceRules": [anywhere("*", json!(["*"]))], "nonResourceRules": [all_paths]});
-    let probes =
-        json!({"nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"]}]});
+    let all =
+        json!({"resourceRules": [anywhere("*", json!(["*"]))], "nonResourceRules": [all_paths]});
+    let probes = json!({"nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"]}]});
     let elections = json!({"resourceRules": [leases(json!(["get", "create", "update"]))]});
     let heartbeats = json!({"resourceRules": [anywhere("", json!(["nodes", "nodes/status"])), leases(json!(["*"]))]});
     vec![
@@ -71,7 +71,14 @@ pub(crate) fn flow_schemas() -> Vec<Value> {
         schema("system-nodes", "system", 500, "ByUser", &[&nodes], &all),
         schema("kube-controller-manager", "workload-high", 800, "ByNamespace", &[&manager], &all),
         schema("kube-scheduler", "workload-high", 800, "ByNamespace", &[&scheduler], &all),
-        schema("kube-system-service-accounts", "workload-high", 900, "ByNamespace", &[&of_system], &all),
+        schema(
+            "kube-system-service-accounts",
+            "workload-high",
+            900,
+            "ByNamespace",
+            &[&of_system],
+            &all,
+        ),
         schema("service-accounts", "workload-low", 9000, "ByUser", &[&accounts], &all),
         schema("global-default", "global-default", 9900, "ByUser", &everybody, &all),
         schema("catch-all", "catch-all", 10_000, "ByUser", &everybody, &all),
@@ -80,7 +87,8 @@ pub(crate) fn flow_schemas() -> Vec<Value> {
 
 /// A stored object with its default spec; `None` when it stays as it is. The shares of an exempt level are the user's.
 pub(crate) fn reconciled(stored: &Value, default: &Value) -> Option<Value> {
-    let is_ours = stored["metadata"]["annotations"][AUTOUPDATE] == "true" && default["spec"]["type"] != "Exempt";
+    let is_ours = stored["metadata"]["annotations"][AUTOUPDATE] == "true"
+        && default["spec"]["type"] != "Exempt";
     (is_ours && stored["spec"] != default["spec"]).then(|| {
         let mut object = stored.clone();
         object["spec"] = default["spec"].clone();
@@ -98,8 +106,7 @@ fn schema(
 ) -> Value {
     let mut rule = targets.clone();
     rule["subjects"] = subjects.iter().copied().cloned().collect();
-    let mut spec =
-        json!({"priorityLevelConfiguration": {"name": level}, "matchingPrecedence": precedence, "rules": [rule]});
+    let mut spec = json!({"priorityLevelConfiguration": {"name": level}, "matchingPrecedence": precedence, "rules": [rule]});
     if !distinguisher.is_empty() {
         spec["distinguisherMethod"] = json!({"type": distinguisher});
     }

@@ -13,7 +13,8 @@ use crate::Identity;
 use crate::authorization::Attributes;
 
 /// kube-apiserver's buckets of the time in a queue, in seconds.
-const WAIT_BUCKETS: [f64; 13] = [0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0];
+const WAIT_BUCKETS: [f64; 13] =
+    [0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0];
 
 pub(crate) struct FlowSchema {
     pub(crate) name: String,
@@ -106,8 +107,10 @@ impl FlowSchema {
 
 impl Subject {
     fn read(subject: &Value) -> Self {
-        let [user, group, account] = ["user", "group", "serviceAccount"].map(|field| text(&subject[field], "name"));
-        let prefix = || format!("system:serviceaccount:{}:", text(&subject["serviceAccount"], "namespace"));
+        let [user, group, account] =
+            ["user", "group", "serviceAccount"].map(|field| text(&subject[field], "name"));
+        let prefix =
+            || format!("system:serviceaccount:{}:", text(&subject["serviceAccount"], "namespace"));
         match text(subject, "kind") {
             _ if user == "*" || group == "*" => Self::Anybody,
             "User" => Self::User(user.to_owned()),
@@ -129,7 +132,9 @@ impl Subject {
 
 impl Target {
     fn read(rule: &Value) -> Self {
-        let list = |field| items(rule, field).iter().filter_map(Value::as_str).map(str::to_owned).collect();
+        let list = |field| {
+            items(rule, field).iter().filter_map(Value::as_str).map(str::to_owned).collect()
+        };
         Self {
             verbs: list("verbs"),
             groups: list("apiGroups"),
@@ -141,17 +146,25 @@ impl Target {
     }
 
     fn matches(&self, a: &Attributes<'_>) -> bool {
-        let has = |list: &[String], wanted: &str| list.iter().any(|item| item == "*" || item == wanted);
+        let has =
+            |list: &[String], wanted: &str| list.iter().any(|item| item == "*" || item == wanted);
         if !a.is_resource() {
             // Unlike in RBAC, a path stands for all below it.
             let is_below = |path: &String| {
-                a.path.strip_prefix(path.trim_end_matches(['*', '/'])).is_some_and(|rest| rest.starts_with('/'))
+                a.path
+                    .strip_prefix(path.trim_end_matches(['*', '/']))
+                    .is_some_and(|rest| rest.starts_with('/'))
             };
-            return has(&self.verbs, a.verb) && (has(&self.paths, a.path) || self.paths.iter().any(is_below));
+            return has(&self.verbs, a.verb)
+                && (has(&self.paths, a.path) || self.paths.iter().any(is_below));
         }
         has(&self.verbs, a.verb)
             && has(&self.groups, a.group)
             && self.resources.iter().any(|resource| resource == "*" || a.is_named_by(resource))
-            && if a.namespace.is_empty() { self.cluster_scope } else { has(&self.namespaces, a.namespace) }
+            && if a.namespace.is_empty() {
+                self.cluster_scope
+            } else {
+                has(&self.namespaces, a.namespace)
+            }
     }
 }

@@ -65,13 +65,22 @@ pub(crate) struct QueueSet {
 
 impl QueueSet {
     /// Takes a request in. It has a seat at once, or when the receiver says so.
-    pub(super) fn enqueue_request(&mut self, flow: u64) -> Result<(Ticket, Option<oneshot::Receiver<()>>), Rejection> {
+    pub(super) fn enqueue_request(
+        &mut self,
+        flow: u64,
+    ) -> Result<(Ticket, Option<oneshot::Receiver<()>>), Rejection> {
         self.peak_demand = self.peak_demand.max(self.executing + self.waiting + 1);
-        let load = |index: &u64| self.queues.get(index).map_or((0, 0), |queue| (queue.waiting.len(), queue.executing));
+        let load = |index: &u64| {
+            self.queues.get(index).map_or((0, 0), |queue| (queue.waiting.len(), queue.executing))
+        };
         let index = shuffle_shard(flow, self.queuing).into_iter().min_by_key(load).unwrap_or(0);
         let is_full = self.executing >= self.limit;
         if is_full && load(&index).0 >= self.queuing.length_limit {
-            return Err(if self.queuing.queues == 0 { Rejection::ConcurrencyLimit } else { Rejection::QueueFull });
+            return Err(if self.queuing.queues == 0 {
+                Rejection::ConcurrencyLimit
+            } else {
+                Rejection::QueueFull
+            });
         }
         self.tickets += 1;
         let ticket = Ticket { queue: index, number: self.tickets };
@@ -92,7 +101,8 @@ impl QueueSet {
     /// Takes a request out, whether it has executed for some time or still waits.
     pub(super) fn leave(&mut self, ticket: Ticket, executed: Duration) {
         let Some(queue) = self.queues.get_mut(&ticket.queue) else { return };
-        if let Ok(place) = queue.waiting.binary_search_by_key(&ticket.number, |(number, _)| *number) {
+        if let Ok(place) = queue.waiting.binary_search_by_key(&ticket.number, |(number, _)| *number)
+        {
             queue.waiting.remove(place);
             self.waiting -= 1;
         } else {
@@ -124,7 +134,9 @@ impl QueueSet {
     fn dispatch(&mut self) {
         while self.waiting > 0 && self.executing < self.limit {
             let backlogged = self.queues.iter_mut().filter(|(_, queue)| !queue.waiting.is_empty());
-            let Some((&index, queue)) = backlogged.min_by_key(|(_, queue)| (queue.served, queue.waiting[0].0)) else {
+            let Some((&index, queue)) =
+                backlogged.min_by_key(|(_, queue)| (queue.served, queue.waiting[0].0))
+            else {
                 return;
             };
             if let Some((_, sender)) = queue.waiting.pop_front() {
@@ -149,7 +161,8 @@ impl QueueSet {
 fn shuffle_shard(mut flow: u64, queuing: Queuing) -> Vec<u64> {
     let mut hand = Vec::new();
     for left in (queuing.queues.saturating_sub(queuing.hand_size) + 1..=queuing.queues).rev() {
-        let queue = hand.iter().fold(flow % left, |queue, taken| queue + u64::from(*taken <= queue));
+        let queue =
+            hand.iter().fold(flow % left, |queue, taken| queue + u64::from(*taken <= queue));
         hand.insert(hand.partition_point(|taken| *taken < queue), queue);
         flow /= left;
     }
@@ -163,7 +176,11 @@ mod tests {
     use super::*;
 
     fn one_seat(queues: u64, length_limit: usize) -> QueueSet {
-        QueueSet { queuing: Queuing { queues, hand_size: 1, length_limit }, limit: 1, ..QueueSet::default() }
+        QueueSet {
+            queuing: Queuing { queues, hand_size: 1, length_limit },
+            limit: 1,
+            ..QueueSet::default()
+        }
     }
 
     #[test]
@@ -179,7 +196,9 @@ mod tests {
         let mut set = one_seat(2, 5);
         let noisy: Vec<Ticket> = (0..6).map(|_| set.enqueue_request(0).unwrap().0).collect();
         assert_eq!(set.enqueue_request(0).err(), Some(Rejection::QueueFull));
-        let (quiet, Some(mut turn)) = set.enqueue_request(1).unwrap() else { panic!("the seat is taken") };
+        let (quiet, Some(mut turn)) = set.enqueue_request(1).unwrap() else {
+            panic!("the seat is taken")
+        };
         set.leave(noisy[0], ESTIMATE);
         assert_eq!(turn.try_recv(), Ok(()));
         noisy[1..].iter().chain([&quiet]).for_each(|ticket| set.leave(*ticket, Duration::ZERO));
@@ -189,8 +208,9 @@ mod tests {
     #[test]
     fn backlogged_flows_get_equal_seat_time() {
         let mut set = one_seat(2, 100);
-        let mut flows =
-            [0, 1].map(|flow| (0..100).map(|_| set.enqueue_request(flow).unwrap().0).collect::<VecDeque<_>>());
+        let mut flows = [0, 1].map(|flow| {
+            (0..100).map(|_| set.enqueue_request(flow).unwrap().0).collect::<VecDeque<_>>()
+        });
         for _ in 0..55 {
             let flow = set.queues[&1].executing;
             set.leave(flows[flow].pop_front().unwrap(), Duration::from_millis([10, 1][flow]));

@@ -36,7 +36,8 @@ impl Classification {
         }
         let configuration = api.flow_control.configuration.read(&api.store.snapshot());
         let (schema, level) = configuration.classify(identity, &attributes)?;
-        let queues = level.queues.clone().map(|queues| (queues, schema.flow(identity, &attributes)));
+        let queues =
+            level.queues.clone().map(|queues| (queues, schema.flow(identity, &attributes)));
         if queues.is_some() {
             configuration.share_seats(seats);
         }
@@ -49,9 +50,16 @@ impl Classification {
             self.schema.dispatched.inc();
             return Ok(None);
         };
-        let (ticket, turn) = queues.lock().enqueue_request(*flow).map_err(|rejection| self.reject(rejection))?;
+        let (ticket, turn) =
+            queues.lock().enqueue_request(*flow).map_err(|rejection| self.reject(rejection))?;
         self.schema.queued.inc();
-        let mut seat = Seat { queues: queues.clone(), schema: self.schema.clone(), ticket, taken_at: None, deadline };
+        let mut seat = Seat {
+            queues: queues.clone(),
+            schema: self.schema.clone(),
+            ticket,
+            taken_at: None,
+            deadline,
+        };
         let arrived_at = Instant::now();
         let mut waited = Duration::ZERO;
         if let Some(turn) = turn {
@@ -119,8 +127,11 @@ impl Seat {
 
 impl Drop for Seat {
     fn drop(&mut self) {
-        let gauge = if self.taken_at.is_some() { &self.schema.executing } else { &self.schema.queued };
+        let gauge =
+            if self.taken_at.is_some() { &self.schema.executing } else { &self.schema.queued };
         gauge.dec();
-        self.queues.lock().leave(self.ticket, self.taken_at.map(|at| at.elapsed()).unwrap_or_default());
+        self.queues
+            .lock()
+            .leave(self.ticket, self.taken_at.map(|at| at.elapsed()).unwrap_or_default());
     }
 }

@@ -22,9 +22,11 @@ pub(super) async fn access(
 ) -> Result<Value, Status> {
     validate(resource, review)?;
     let spec = &review["spec"];
-    let identity = if resource.plural == "selfsubjectaccessreviews" { sender } else { &subject(api, spec) };
+    let identity =
+        if resource.plural == "selfsubjectaccessreviews" { sender } else { &subject(api, spec) };
     let wanted = &spec["resourceAttributes"];
-    let (fields, labels) = (field_selector(&wanted["fieldSelector"]), label_selector(&wanted["labelSelector"]));
+    let (fields, labels) =
+        (field_selector(&wanted["fieldSelector"]), label_selector(&wanted["labelSelector"]));
     let attributes = match spec.get("nonResourceAttributes").filter(|wanted| wanted.is_object()) {
         Some(wanted) => {
             let path = Some(text(wanted, "path")).filter(|path| !path.is_empty()).unwrap_or("/");
@@ -64,7 +66,9 @@ fn evaluation_errors(wanted: &Value) -> Vec<String> {
     let error = |name: &str, is_raw_sound: fn(&str) -> bool, is_sound: fn(&Value) -> bool| {
         let requirements = items(&wanted[name], "requirements");
         let how = match requirements.iter().filter(|requirement| is_sound(requirement)).count() {
-            0 if requirements.is_empty() && is_raw_sound(text(&wanted[name], "rawSelector")) => return None,
+            0 if requirements.is_empty() && is_raw_sound(text(&wanted[name], "rawSelector")) => {
+                return None;
+            }
             0 => "ignored",
             sound if sound < requirements.len() => "partially ignored",
             _ => return None,
@@ -96,7 +100,8 @@ pub(super) fn rules(api: &Api, identity: &Identity, spec: &Value) -> Result<Valu
             Authorizer::AlwaysAllow => rules.extend(Rule::everything()),
             Authorizer::Rbac => {
                 let own;
-                (own, missing) = authorization::with_policy(api, |rbac| rbac.rules_of(identity, namespace));
+                (own, missing) =
+                    authorization::with_policy(api, |rbac| rbac.rules_of(identity, namespace));
                 rules.extend(own);
             }
             Authorizer::AlwaysDeny => {}
@@ -105,12 +110,16 @@ pub(super) fn rules(api: &Api, identity: &Identity, spec: &Value) -> Result<Valu
         }
     }
     let listed = |about_resources| -> Value {
-        rules.iter().filter(|rule| rule.is_about_resources() == about_resources).map(Rule::to_json).collect()
+        rules
+            .iter()
+            .filter(|rule| rule.is_about_resources() == about_resources)
+            .map(Rule::to_json)
+            .collect()
     };
-    let mut status =
-        json!({"resourceRules": listed(true), "nonResourceRules": listed(false), "incomplete": unlisted.is_some()});
-    if let Some(error) =
-        unlisted.map(|name| format!("{name} authorizer does not support user rule resolution")).or(missing)
+    let mut status = json!({"resourceRules": listed(true), "nonResourceRules": listed(false), "incomplete": unlisted.is_some()});
+    if let Some(error) = unlisted
+        .map(|name| format!("{name} authorizer does not support user rule resolution"))
+        .or(missing)
     {
         status["evaluationError"] = error.into();
     }
@@ -118,18 +127,30 @@ pub(super) fn rules(api: &Api, identity: &Identity, spec: &Value) -> Result<Valu
 }
 
 fn validate(resource: &Resource<'_>, review: &Value) -> Result<(), Status> {
-    let (is_own, is_local) =
-        (resource.plural == "selfsubjectaccessreviews", resource.plural == "localsubjectaccessreviews");
+    let (is_own, is_local) = (
+        resource.plural == "selfsubjectaccessreviews",
+        resource.plural == "localsubjectaccessreviews",
+    );
     let causes = access_review::validate(review, is_own, is_local.then_some(resource.namespace));
-    if causes.is_empty() { Ok(()) } else { Err(Status::invalid_virtual(resource.group, "", "", &causes)) }
+    if causes.is_empty() {
+        Ok(())
+    } else {
+        Err(Status::invalid_virtual(resource.group, "", "", &causes))
+    }
 }
 
 /// The user that a review asks about, in the groups that it names and no others. A stock kubelet asks about a removed
 /// master as about any other, for it knows no revocations.
 fn subject(api: &Api, spec: &Value) -> Identity {
-    let identity = Identity { has_all_groups: true, ..Identity::described_by(text(spec, "user"), spec) };
-    let removal = api.store.snapshot().cluster_metadata().revocation(RevocationKind::RemovedMember, &identity.user);
-    let is_member = || api.store.status().borrow().members.iter().any(|member| member.name == identity.user);
+    let identity =
+        Identity { has_all_groups: true, ..Identity::described_by(text(spec, "user"), spec) };
+    let removal = api
+        .store
+        .snapshot()
+        .cluster_metadata()
+        .revocation(RevocationKind::RemovedMember, &identity.user);
+    let is_member =
+        || api.store.status().borrow().members.iter().any(|member| member.name == identity.user);
     if removal.is_some() && !is_member() { identity.without_member_groups() } else { identity }
 }
 

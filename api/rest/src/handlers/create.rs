@@ -53,7 +53,11 @@ pub(crate) async fn run(api: &Api, context: &Context, object: Value) -> Result<W
 }
 
 /// Creates an object by server-side apply (KEP-555): its manager owns what the configuration names, with the operation Apply.
-pub(crate) async fn run_applied(api: &Api, context: &Context, object: Value) -> Result<Written, Status> {
+pub(crate) async fn run_applied(
+    api: &Api,
+    context: &Context,
+    object: Value,
+) -> Result<Written, Status> {
     create(api, context, object, Ownership::Apply).await
 }
 
@@ -64,19 +68,37 @@ enum Ownership {
     Apply,
 }
 
-async fn create(api: &Api, context: &Context, mut object: Value, ownership: Ownership) -> Result<Written, Status> {
+async fn create(
+    api: &Api,
+    context: &Context,
+    mut object: Value,
+    ownership: Ownership,
+) -> Result<Written, Status> {
     let kind = context.kind;
     let mut context = context.clone();
     resolve_namespace(&mut context, &mut object)?;
     let context = &context;
-    if kind.namespaced() && !context.dry_run && api.config.admission.is_enabled("NamespaceAutoProvision") {
+    if kind.namespaced()
+        && !context.dry_run
+        && api.config.admission.is_enabled("NamespaceAutoProvision")
+    {
         provision_namespace(api, context).await?;
     }
     let mut warnings = Vec::new();
     let Some(base) = generated_base(&object).map(str::to_owned) else {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        return match try_create(api, Request::create(context, &name), object, ownership, &mut warnings).await {
-            Err(WriteError::Refused(Refusal::Exists { .. })) => Err(already_exists(api, context, &name)),
+        return match try_create(
+            api,
+            Request::create(context, &name),
+            object,
+            ownership,
+            &mut warnings,
+        )
+        .await
+        {
+            Err(WriteError::Refused(Refusal::Exists { .. })) => {
+                Err(already_exists(api, context, &name))
+            }
             other => other.map_err(|error| error.status(kind, &name)),
         }
         .map_err(|refusal| refusal.with_warnings(warnings));
@@ -89,7 +111,9 @@ async fn create(api: &Api, context: &Context, mut object: Value, ownership: Owne
         let request = Request { is_name_generated: true, ..Request::create(context, &name) };
         match try_create(api, request, object.clone(), ownership, &mut warnings).await {
             Err(WriteError::Refused(Refusal::Exists { .. })) if attempt < NAMES_MAX => {}
-            Err(WriteError::Refused(Refusal::Exists { .. })) => return Err(Status::no_unique_name(kind, &name)),
+            Err(WriteError::Refused(Refusal::Exists { .. })) => {
+                return Err(Status::no_unique_name(kind, &name));
+            }
             Err(failure) => return Err(failure.status(kind, &name).with_warnings(warnings)),
             Ok(written) => return Ok(written),
         }
@@ -97,15 +121,23 @@ async fn create(api: &Api, context: &Context, mut object: Value, ownership: Owne
 }
 
 /// NamespaceAutoProvision: creates the namespace of a request if it is missing, in the server's name.
-fn provision_namespace<'a>(api: &'a Api, context: &'a Context) -> BoxFuture<'a, Result<(), Status>> {
+fn provision_namespace<'a>(
+    api: &'a Api,
+    context: &'a Context,
+) -> BoxFuture<'a, Result<(), Status>> {
     Box::pin(async move {
         if api.store.snapshot().get(NAMESPACE.key("", &context.namespace).as_bytes()).is_some() {
             return Ok(());
         }
         let (identity, manager) = (Identity::api_server(), "kube-apiserver".to_owned());
-        let own = Context { kind: &NAMESPACE, namespace: String::new(), identity, manager, ..context.clone() };
-        let namespace =
-            api_json::json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": context.namespace}});
+        let own = Context {
+            kind: &NAMESPACE,
+            namespace: String::new(),
+            identity,
+            manager,
+            ..context.clone()
+        };
+        let namespace = api_json::json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": context.namespace}});
         match run(api, &own, namespace).await {
             Err(refusal) if refusal.reason != StatusReason::AlreadyExists => {
                 Err(Status::forbidden(context.kind, "", &refusal.message))
@@ -125,7 +157,8 @@ fn generated_base(object: &Value) -> Option<&str> {
 
 /// The name of an object before its creation. Generates it if needed, without a check whether it is free.
 pub(crate) fn name(api: &Api, object: &mut Value) -> String {
-    if let Some(name) = generated_base(object).map(|base| format!("{base}{}", api.config.suffix())) {
+    if let Some(name) = generated_base(object).map(|base| format!("{base}{}", api.config.suffix()))
+    {
         object["metadata"]["name"] = name.into();
     }
     object["metadata"]["name"].as_str().unwrap_or_default().to_owned()
@@ -143,7 +176,8 @@ fn follow_generate_name(api: &Api, generated: &str, base: &Value, object: &mut V
 fn already_exists(api: &Api, context: &Context, name: &str) -> Status {
     let mut status = Status::already_exists(context.kind, name);
     let snapshot = api.store.snapshot();
-    let existing = snapshot.get(context.key(name).as_bytes()).map(|entry| codec::decode(context.kind, entry));
+    let existing =
+        snapshot.get(context.key(name).as_bytes()).map(|entry| codec::decode(context.kind, entry));
     if let Some(Ok(existing)) = existing
         && existing["metadata"]["deletionTimestamp"].is_string()
     {
@@ -167,7 +201,13 @@ fn managed_fields_of_new(
     }
     let (schema, api_version) = (context.object_type().schema()?, kind.api_version());
     let reset = context.object_type().resets("");
-    let writer = Writer { manager: &context.manager, api_version: &api_version, subresource: "", now_us, reset };
+    let writer = Writer {
+        manager: &context.manager,
+        api_version: &api_version,
+        subresource: "",
+        now_us,
+        reset,
+    };
     let config = match applied {
         Some(config) => config,
         None if kind.is_custom() => return Ok(managers_of_new(schema, object, &writer)),
@@ -203,7 +243,13 @@ fn resolve_namespace(context: &mut Context, object: &mut Value) -> Result<(), St
 /// Replaces what a client has sent of the metadata that the server keeps.
 fn set_system_fields(api: &Api, object: &mut Value, now_us: i64) {
     let metadata = metadata(object);
-    for field in ["resourceVersion", "selfLink", "deletionTimestamp", "deletionGracePeriodSeconds", "managedFields"] {
+    for field in [
+        "resourceVersion",
+        "selfLink",
+        "deletionTimestamp",
+        "deletionGracePeriodSeconds",
+        "managedFields",
+    ] {
         metadata.remove(field);
     }
     metadata.insert("uid", api.config.uid().into());
@@ -239,12 +285,24 @@ async fn try_create(
         if let Some(entry) = api.store.snapshot().get(context.key(name).as_bytes()) {
             return Err(WriteError::Refused(Refusal::Exists { mod_revision: entry.mod_revision }));
         }
-        return Ok(Written { bytes: encoded.without_revision(), revision: 0, created: true, warnings: take(warnings) });
+        return Ok(Written {
+            bytes: encoded.without_revision(),
+            revision: 0,
+            created: true,
+            warnings: take(warnings),
+        });
     }
-    match admission::put(api, &Request::create(context, name), demand, Expect::Absent, &encoded).await {
+    match admission::put(api, &Request::create(context, name), demand, Expect::Absent, &encoded)
+        .await
+    {
         Ok(revision) => {
             custom::confirm_creation(api, context, name, revision).await?;
-            Ok(Written { bytes: encoded.at(revision), revision, created: true, warnings: take(warnings) })
+            Ok(Written {
+                bytes: encoded.at(revision),
+                revision,
+                created: true,
+                warnings: take(warnings),
+            })
         }
         Err(failure) => {
             if !matches!(failure, WriteError::Final(_)) {
@@ -317,14 +375,17 @@ async fn prepare(
     let causes = stage::VALIDATION.run(|| validate(api, context, &object, warnings));
     admission::refuse_invalid(api, &request, &object, causes).await.map_err(WriteError::Final)?;
     warnings.extend(stage::VALIDATION.run(|| warning::of(context, "", &object, None)));
-    let admitted = stage::ADMISSION.run_async(pin!(admission::validate(api, &request, &object))).await;
+    let admitted =
+        stage::ADMISSION.run_async(pin!(admission::validate(api, &request, &object))).await;
     warnings.extend(admitted.map_err(WriteError::Final)?);
     // It is Kubernetes' storage that refuses this, so a refusal by admission comes first.
     if versioned && !context.dry_run {
         let message = "resourceVersion should not be set on objects to be created";
         return Err(WriteError::Final(Status::unknown(message)));
     }
-    let allocations = service_allocator::allocate(api, context, &mut object, None).await.map_err(WriteError::Final)?;
+    let allocations = service_allocator::allocate(api, context, &mut object, None)
+        .await
+        .map_err(WriteError::Final)?;
     if kind.is_custom() {
         // A default of the status outlives its reset: Kubernetes fills it in at every read.
         ty.default(&mut object);
@@ -335,5 +396,10 @@ async fn prepare(
         .run_async(pin!(custom::encode(api, context, &object, managers.as_deref())))
         .await
         .map_err(WriteError::Final)?;
-    Ok(Prepared { demand: admission::demand(api, &request, &object), name: name.into(), encoded, allocations })
+    Ok(Prepared {
+        demand: admission::demand(api, &request, &object),
+        name: name.into(),
+        encoded,
+        allocations,
+    })
 }

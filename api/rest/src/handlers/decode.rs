@@ -15,13 +15,22 @@ pub(crate) const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 /// Parses a body as JSON, YAML, protobuf or CBOR, whatever kind it is of.
 pub(crate) fn body(incoming: &RequestBody) -> Result<parse::Parsed, Status> {
     match incoming.content_type.as_str() {
-        "" | "application/json" => parse::json(&incoming.bytes).map_err(|error| Status::bad_request(error.to_string())),
-        "application/yaml" | "application/apply-patch+yaml" | "text/yaml" | "application/apply-patch" => {
+        "" | "application/json" => {
+            parse::json(&incoming.bytes).map_err(|error| Status::bad_request(error.to_string()))
+        }
+        "application/yaml"
+        | "application/apply-patch+yaml"
+        | "text/yaml"
+        | "application/apply-patch" => {
             parse::yaml(&incoming.bytes).map_err(|error| Status::bad_request(error.to_string()))
         }
         PROTOBUF => from_protobuf(incoming, None),
-        cbor::MEDIA_TYPE | cbor::APPLY_MEDIA_TYPE => cbor::parse(&incoming.bytes).map_err(Status::bad_request),
-        _ => Err(Status::unsupported_media_type(&["application/json", "application/yaml", PROTOBUF])),
+        cbor::MEDIA_TYPE | cbor::APPLY_MEDIA_TYPE => {
+            cbor::parse(&incoming.bytes).map_err(Status::bad_request)
+        }
+        _ => {
+            Err(Status::unsupported_media_type(&["application/json", "application/yaml", PROTOBUF]))
+        }
     }
 }
 
@@ -32,9 +41,13 @@ pub(crate) fn of_type(
     incoming: &RequestBody,
     validation: FieldValidation,
 ) -> Result<(Value, Vec<String>), Status> {
-    let schema = Schema::named(name).ok_or_else(|| Status::internal(format!("no schema {name}")))?;
-    let (parse::Parsed { value: mut object, duplicates }, kind) = (body(incoming)?, schema.root.short_name());
-    if !object.is_object() || object["kind"].as_str().is_some_and(|named| !named.is_empty() && named != kind) {
+    let schema =
+        Schema::named(name).ok_or_else(|| Status::internal(format!("no schema {name}")))?;
+    let (parse::Parsed { value: mut object, duplicates }, kind) =
+        (body(incoming)?, schema.root.short_name());
+    if !object.is_object()
+        || object["kind"].as_str().is_some_and(|named| !named.is_empty() && named != kind)
+    {
         return Err(Status::bad_request(format!("the body is not a {kind}")));
     }
     let warnings = check(schema, &mut object, &duplicates, validation)
@@ -64,8 +77,12 @@ pub(crate) fn check_namespace(context: &Context, object: &Value) -> Result<(), S
     Ok(())
 }
 
-fn from_protobuf(incoming: &RequestBody, expected: Option<Schema<'static>>) -> Result<parse::Parsed, Status> {
-    let value = protobuf::read(&incoming.bytes, expected).map_err(|error| Status::bad_request(error.to_string()))?;
+fn from_protobuf(
+    incoming: &RequestBody,
+    expected: Option<Schema<'static>>,
+) -> Result<parse::Parsed, Status> {
+    let value = protobuf::read(&incoming.bytes, expected)
+        .map_err(|error| Status::bad_request(error.to_string()))?;
     Ok(parse::Parsed { value, duplicates: Vec::new() })
 }
 
@@ -74,8 +91,9 @@ pub(crate) fn delete_options(incoming: &RequestBody) -> Result<Value, Status> {
     let schema = Schema::named("io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions");
     let parsed = match incoming.content_type.as_str() {
         PROTOBUF => from_protobuf(incoming, schema)?,
-        "" | "application/json" => parse::json(&incoming.bytes)
-            .map_err(|why| Status::bad_request(format!("couldn't get version/kind; json parse error: {why}")))?,
+        "" | "application/json" => parse::json(&incoming.bytes).map_err(|why| {
+            Status::bad_request(format!("couldn't get version/kind; json parse error: {why}"))
+        })?,
         _ => body(incoming)?,
     };
     let mut options = parsed.value;
@@ -88,18 +106,28 @@ pub(crate) fn delete_options(incoming: &RequestBody) -> Result<Value, Status> {
 
 /// Parses a body that is an object of a kind.
 pub(crate) fn object(kind: &Kind, incoming: &RequestBody) -> Result<parse::Parsed, Status> {
-    let malformed =
-        |error| Status::bad_request(unrecognized(kind.kind, &incoming.bytes, &redaction::syntax(kind, error)));
+    let malformed = |error| {
+        Status::bad_request(unrecognized(
+            kind.kind,
+            &incoming.bytes,
+            &redaction::syntax(kind, error),
+        ))
+    };
     let mut parsed = match incoming.content_type.as_str() {
         "" | "application/json" => parse::json(&incoming.bytes).map_err(malformed)?,
         "application/yaml" | "text/yaml" => parse::yaml(&incoming.bytes).map_err(malformed)?,
-        cbor::MEDIA_TYPE => {
-            cbor::parse(&incoming.bytes).map_err(|why| Status::bad_request(redaction::quote(kind, why)))?
+        cbor::MEDIA_TYPE => cbor::parse(&incoming.bytes)
+            .map_err(|why| Status::bad_request(redaction::quote(kind, why)))?,
+        _ if kind.is_custom() => {
+            return Err(Status::unsupported_media_type(&["application/json", "application/yaml"]));
         }
-        _ if kind.is_custom() => return Err(Status::unsupported_media_type(&["application/json", "application/yaml"])),
         PROTOBUF => from_protobuf(incoming, Some(schema(kind)?))?,
         _ if kind.sealed => {
-            return Err(Status::unsupported_media_type(&["application/json", "application/yaml", PROTOBUF]));
+            return Err(Status::unsupported_media_type(&[
+                "application/json",
+                "application/yaml",
+                PROTOBUF,
+            ]));
         }
         _ => return body(incoming),
     };
@@ -111,10 +139,14 @@ pub(crate) fn object(kind: &Kind, incoming: &RequestBody) -> Result<parse::Parse
 }
 
 /// Decodes the body of a create or an update; returns it with warnings about dropped fields.
-pub(crate) fn sent_object(context: &Context, incoming: &RequestBody) -> Result<(Value, Vec<String>), Status> {
+pub(crate) fn sent_object(
+    context: &Context,
+    incoming: &RequestBody,
+) -> Result<(Value, Vec<String>), Status> {
     let mut parsed = object(context.kind, incoming)?;
     check_kind(context.kind, &parsed.value)?;
-    let warnings = shape(context.object_type(), &mut parsed.value, &parsed.duplicates, context.validation)?;
+    let warnings =
+        shape(context.object_type(), &mut parsed.value, &parsed.duplicates, context.validation)?;
     Ok((parsed.value, warnings))
 }
 
@@ -137,10 +169,14 @@ pub(crate) fn shape<'a>(
 
 /// Refuses an object of another kind than its path names.
 pub(crate) fn check_kind(kind: &Kind, object: &Value) -> Result<(), Status> {
-    let (api_version, found) =
-        (object["apiVersion"].as_str().unwrap_or_default(), object["kind"].as_str().unwrap_or_default());
+    let (api_version, found) = (
+        object["apiVersion"].as_str().unwrap_or_default(),
+        object["kind"].as_str().unwrap_or_default(),
+    );
     let expected = kind.api_version();
-    if (api_version.is_empty() || api_version == expected) && (found.is_empty() || found == kind.kind) {
+    if (api_version.is_empty() || api_version == expected)
+        && (found.is_empty() || found == kind.kind)
+    {
         return Ok(());
     }
     Err(Status::bad_request(format!(

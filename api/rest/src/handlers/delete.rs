@@ -38,7 +38,11 @@ pub(crate) struct DeleteOptions {
 impl DeleteOptions {
     /// Reads the body, or the query when there is no body. Never both, as in Kubernetes.
     pub(crate) fn read(incoming: &RequestBody, query: &Query) -> Result<Self, Status> {
-        Self::of(&if incoming.bytes.is_empty() { query.delete_options() } else { decode::delete_options(incoming)? })
+        Self::of(&if incoming.bytes.is_empty() {
+            query.delete_options()
+        } else {
+            decode::delete_options(incoming)?
+        })
     }
 
     /// The options that are set, as admission shows them.
@@ -46,8 +50,9 @@ impl DeleteOptions {
         let set = |fields: &[(&str, Value)]| -> Value {
             fields.iter().filter(|(_, value)| !value.is_null()).cloned().collect()
         };
-        let preconditions = (self.uid.is_some() || self.resource_version.is_some())
-            .then(|| set(&[("uid", json!(self.uid)), ("resourceVersion", json!(self.resource_version))]));
+        let preconditions = (self.uid.is_some() || self.resource_version.is_some()).then(|| {
+            set(&[("uid", json!(self.uid)), ("resourceVersion", json!(self.resource_version))])
+        });
         set(&[
             ("kind", "DeleteOptions".into()),
             ("apiVersion", "meta.k8s.io/v1".into()),
@@ -61,8 +66,11 @@ impl DeleteOptions {
     /// Reads `metav1.DeleteOptions`.
     pub(crate) fn of(body: &Value) -> Result<Self, Status> {
         let text = |value: &Value| value.as_str().map(str::to_owned);
-        let orphan = body["orphanDependents"].as_bool().map(|o| if o { "Orphan" } else { "Background" }.to_owned());
-        let dry_run: Vec<String> = body["dryRun"].as_array().into_iter().flatten().filter_map(text).collect();
+        let orphan = body["orphanDependents"]
+            .as_bool()
+            .map(|o| if o { "Orphan" } else { "Background" }.to_owned());
+        let dry_run: Vec<String> =
+            body["dryRun"].as_array().into_iter().flatten().filter_map(text).collect();
         let options = Self {
             grace_period_s: body["gracePeriodSeconds"].as_i64(),
             propagation: text(&body["propagationPolicy"]).or(orphan),
@@ -78,14 +86,20 @@ impl DeleteOptions {
             Err(Status::invalid_options("DeleteOptions", &[Cause { reason, field, message }]))
         };
         match options.propagation.as_deref() {
-            Some(policy) if body["orphanDependents"].is_boolean() && body["propagationPolicy"].is_string() => {
+            Some(policy)
+                if body["orphanDependents"].is_boolean()
+                    && body["propagationPolicy"].is_string() =>
+            {
                 let why = "orphanDependents and deletionPropagation cannot be both set";
                 refused(Reason::Invalid, format!("Invalid value: {policy:?}: {why}"))
             }
             None | Some("Foreground" | "Background" | "Orphan") => Ok(options),
             Some(other) => {
                 let supported = "\"Foreground\", \"Background\", \"Orphan\", \"nil\"";
-                refused(Reason::NotSupported, format!("Unsupported value: {other:?}: supported values: {supported}"))
+                refused(
+                    Reason::NotSupported,
+                    format!("Unsupported value: {other:?}: supported values: {supported}"),
+                )
             }
         }
     }
@@ -112,18 +126,25 @@ pub(crate) async fn serve(
     Ok(response(context, name, deleted, &warnings))
 }
 
-pub(crate) fn response(context: &Context, name: &str, deleted: Deleted, warnings: &[String]) -> Response {
+pub(crate) fn response(
+    context: &Context,
+    name: &str,
+    deleted: Deleted,
+    warnings: &[String],
+) -> Response {
     match deleted {
         Deleted::Marked(bytes) => respond(StatusCode::OK, bytes, warnings),
-        Deleted::Gone(object) if context.kind.returns_deleted => respond(StatusCode::OK, object.to_string(), warnings),
+        Deleted::Gone(object) if context.kind.returns_deleted => {
+            respond(StatusCode::OK, object.to_string(), warnings)
+        }
         Deleted::Gone(object) => {
             let kind = context.kind;
-            let mut details = json!({"name": name, "kind": kind.plural, "uid": object["metadata"]["uid"]});
+            let mut details =
+                json!({"name": name, "kind": kind.plural, "uid": object["metadata"]["uid"]});
             if !kind.group.is_empty() {
                 details["group"] = kind.group.into();
             }
-            let status =
-                json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details});
+            let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details});
             respond(StatusCode::OK, status.to_string(), warnings)
         }
     }
@@ -132,7 +153,9 @@ pub(crate) fn response(context: &Context, name: &str, deleted: Deleted, warnings
 /// The warning for a deletion of Jobs without a propagation policy.
 pub(super) fn warnings(kind: &Kind, options: &DeleteOptions) -> Vec<String> {
     const JOBS: &str = "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress this warning";
-    let is_dubious = kind.builtin_name() == "Job" && kind.strategy.orphans_dependents && options.propagation.is_none();
+    let is_dubious = kind.builtin_name() == "Job"
+        && kind.strategy.orphans_dependents
+        && options.propagation.is_none();
     if is_dubious { vec![JOBS.to_owned()] } else { Vec::new() }
 }
 
@@ -157,7 +180,10 @@ pub(super) async fn delete(
     options: &DeleteOptions,
 ) -> Result<(Deleted, Vec<String>), Status> {
     let context = &Context { dry_run: context.dry_run || options.dry_run, ..context.clone() };
-    let deleted = retry::on_conflict(api, context, name, |entry| try_delete(api, context, name, entry, options)).await;
+    let deleted = retry::on_conflict(api, context, name, |entry| {
+        try_delete(api, context, name, entry, options)
+    })
+    .await;
     deleted.map_err(|error| error.status(context.kind, name))
 }
 
@@ -173,10 +199,12 @@ async fn try_delete(
     let old = codec::decode(kind, &entry).map_err(WriteError::OnSnapshot)?;
     check_preconditions(context, name, &old, options).map_err(WriteError::OnSnapshot)?;
     let sent = options.to_json();
-    let warnings = admission::review(api, &Request::delete(context, name, &old, &sent), Value::Null)
-        .await
-        .map_err(WriteError::OnSnapshot)?;
-    let (deleted, basis) = remove_or_mark(api, context, name, old, entry.mod_revision, options).await?;
+    let warnings =
+        admission::review(api, &Request::delete(context, name, &old, &sent), Value::Null)
+            .await
+            .map_err(WriteError::OnSnapshot)?;
+    let (deleted, basis) =
+        remove_or_mark(api, context, name, old, entry.mod_revision, options).await?;
     Ok(((deleted, warnings), basis))
 }
 
@@ -202,7 +230,8 @@ async fn remove_or_mark(
         if marked == old {
             return Ok((Deleted::Marked(old.to_string().into()), AnswerBasis::Snapshot));
         }
-        let encoded = custom::encode(api, context, &marked, None).await.map_err(WriteError::OnSnapshot)?;
+        let encoded =
+            custom::encode(api, context, &marked, None).await.map_err(WriteError::OnSnapshot)?;
         if context.dry_run {
             return Ok((Deleted::Marked(encoded.at(revision)), AnswerBasis::Snapshot));
         }
@@ -211,15 +240,21 @@ async fn remove_or_mark(
     }
     let is_marked_first = !was_terminating && kind.is(&POD);
     if context.dry_run {
-        return Ok((Deleted::Gone(if is_marked_first { marked } else { old }), AnswerBasis::Snapshot));
+        return Ok((
+            Deleted::Gone(if is_marked_first { marked } else { old }),
+            AnswerBasis::Snapshot,
+        ));
     }
-    let remove = |revision| propose(api, context, context.key(name), Expect::At(revision), Action::Delete);
+    let remove =
+        |revision| propose(api, context, context.key(name), Expect::At(revision), Action::Delete);
     let (mut gone, revision) = if is_marked_first
         && let Some(marked_at) = Box::pin(write_mark(api, context, name, &marked, revision)).await?
     {
         match remove(marked_at).await {
             // Any other write to the marked pod has removed it.
-            Err(WriteError::Refused(Refusal::NotFound | Refusal::Conflict { .. })) => (marked, marked_at),
+            Err(WriteError::Refused(Refusal::NotFound | Refusal::Conflict { .. })) => {
+                (marked, marked_at)
+            }
             removed => (marked, removed?),
         }
     } else {
@@ -242,7 +277,9 @@ async fn write_mark(
     let Ok(encoded) = custom::encode(api, context, marked, None).await else { return Ok(None) };
     match put_terminating(api, context, name, Expect::At(revision), &encoded).await {
         Ok(revision) => Ok(Some(revision)),
-        Err(error @ WriteError::Refused(Refusal::NotFound | Refusal::Conflict { .. })) => Err(error),
+        Err(error @ WriteError::Refused(Refusal::NotFound | Refusal::Conflict { .. })) => {
+            Err(error)
+        }
         Err(WriteError::Final(status)) if status.write.is_some() => Err(WriteError::Final(status)),
         // Nothing was written. The removal fails too, unless the cause was a lack of room.
         Err(_) => Ok(None),
@@ -265,7 +302,8 @@ fn mark_terminating(kind: &Kind, object: &mut Value, grace_s: i64, now_us: i64) 
 }
 
 fn set_grace_period(object: &mut Value, grace_s: i64, now_us: i64) {
-    object["metadata"]["deletionTimestamp"] = rfc3339(now_us + grace_s.clamp(0, GRACE_MAX_S) * 1_000_000).into();
+    object["metadata"]["deletionTimestamp"] =
+        rfc3339(now_us + grace_s.clamp(0, GRACE_MAX_S) * 1_000_000).into();
     object["metadata"]["deletionGracePeriodSeconds"] = grace_s.into();
 }
 
@@ -275,8 +313,10 @@ fn shorten_grace_period(object: &mut Value, grace_s: i64, now_us: i64) {
     if grace_s >= current_s {
         return;
     }
-    let deadline_us = object["metadata"]["deletionTimestamp"].as_str().and_then(time::parse).unwrap_or(now_us);
-    let deadline_us = deadline_us - (current_s.clamp(0, GRACE_MAX_S) - grace_s.clamp(0, GRACE_MAX_S)) * 1_000_000;
+    let deadline_us =
+        object["metadata"]["deletionTimestamp"].as_str().and_then(time::parse).unwrap_or(now_us);
+    let deadline_us =
+        deadline_us - (current_s.clamp(0, GRACE_MAX_S) - grace_s.clamp(0, GRACE_MAX_S)) * 1_000_000;
     let grace_s = if deadline_us < now_us { grace_s.min(1) } else { grace_s };
     object["metadata"]["deletionTimestamp"] = rfc3339(deadline_us.max(now_us)).into();
     object["metadata"]["deletionGracePeriodSeconds"] = grace_s.into();
@@ -304,7 +344,9 @@ pub(crate) fn check_preconditions(
     };
     let metadata = &old["metadata"];
     differs("UID", &options.uid, &metadata["uid"])
-        .or_else(|| differs("ResourceVersion", &options.resource_version, &metadata["resourceVersion"]))
+        .or_else(|| {
+            differs("ResourceVersion", &options.resource_version, &metadata["resourceVersion"])
+        })
         .map_or(Ok(()), Err)
 }
 
@@ -333,8 +375,10 @@ fn set_propagation(kind: &Kind, object: &mut Value, options: &DeleteOptions) {
         return;
     }
     let metadata = metadata(object);
-    let mut finalizers: Vec<Value> = metadata.get("finalizers").and_then(Value::as_array).cloned().unwrap_or_default();
-    let is_policy = |finalizer: &Value| *finalizer == "orphan" || *finalizer == "foregroundDeletion";
+    let mut finalizers: Vec<Value> =
+        metadata.get("finalizers").and_then(Value::as_array).cloned().unwrap_or_default();
+    let is_policy =
+        |finalizer: &Value| *finalizer == "orphan" || *finalizer == "foregroundDeletion";
     // A deletion in progress keeps its policy.
     let is_open = !metadata.contains_key("deletionTimestamp") && !finalizers.iter().any(is_policy);
     let default = || (is_open && kind.strategy.orphans_dependents).then_some("Orphan");
@@ -355,7 +399,8 @@ fn set_propagation(kind: &Kind, object: &mut Value, options: &DeleteOptions) {
 /// Whether no finalizer keeps an object. A namespace has some in its spec too.
 pub(super) fn has_no_finalizers(kind: &Kind, object: &Value) -> bool {
     let empty = |value: &Value| value.as_array().is_none_or(Vec::is_empty);
-    empty(&object["metadata"]["finalizers"]) && (!kind.is(&NAMESPACE) || empty(&object["spec"]["finalizers"]))
+    empty(&object["metadata"]["finalizers"])
+        && (!kind.is(&NAMESPACE) || empty(&object["spec"]["finalizers"]))
 }
 
 #[cfg(test)]
@@ -366,12 +411,17 @@ mod tests {
     fn a_shorter_grace_period_counts_from_the_first_deletion() {
         const SECOND_US: i64 = 1_000_000;
         // The first deletion asks for 100 s, and the second comes 40 s later.
-        for (asked_s, grace_s, deadline_s) in [(200, 100, 100), (90, 90, 90), (10, 1, 40), (0, 0, 40)] {
+        for (asked_s, grace_s, deadline_s) in
+            [(200, 100, 100), (90, 90, 90), (10, 1, 40), (0, 0, 40)]
+        {
             let mut pod = json!({"metadata": {}});
             set_grace_period(&mut pod, 100, 0);
             shorten_grace_period(&mut pod, asked_s, 40 * SECOND_US);
             let deadline = rfc3339(deadline_s * SECOND_US);
-            assert_eq!(pod["metadata"], json!({"deletionTimestamp": deadline, "deletionGracePeriodSeconds": grace_s}));
+            assert_eq!(
+                pod["metadata"],
+                json!({"deletionTimestamp": deadline, "deletionGracePeriodSeconds": grace_s})
+            );
         }
     }
 }

@@ -27,16 +27,22 @@ pub(crate) async fn serve(
     incoming: &RequestBody,
 ) -> Result<Response, Status> {
     let options = DeleteOptions::read(incoming, query)?;
-    let filter =
-        SelectionPredicate::parse(context.kind, query.label_selector.as_deref(), query.field_selector.as_deref())?;
+    let filter = SelectionPredicate::parse(
+        context.kind,
+        query.label_selector.as_deref(),
+        query.field_selector.as_deref(),
+    )?;
     // Each deletion reserves for itself.
     allowance::reserve_work(0).await?;
     let page = list::page(api, context, query, &filter).await?;
 
     let mut listed = page.items.iter().peekable();
     while listed.peek().is_some() {
-        let deletes: Vec<_> =
-            listed.by_ref().take(WORKERS).map(|entry| delete_one(api, context, query, &options, entry)).collect();
+        let deletes: Vec<_> = listed
+            .by_ref()
+            .take(WORKERS)
+            .map(|entry| delete_one(api, context, query, &options, entry))
+            .collect();
         for outcome in futures::future::join_all(deletes).await {
             match outcome {
                 Ok(()) => {}
@@ -61,17 +67,30 @@ async fn delete_one(
     options: &DeleteOptions,
     listed: &Entry,
 ) -> Result<(), Status> {
-    let _work = api.tenants.current().reserve(Stage::Work, decoded_size::of_entry(listed), context.deadline).await?;
+    let _work = api
+        .tenants
+        .current()
+        .reserve(Stage::Work, decoded_size::of_entry(listed), context.deadline)
+        .await?;
     let (namespace, name) = address(context.kind, &listed.key);
     let context = Context { namespace: namespace.to_owned(), ..context.clone() };
     let mut options = options.clone();
     if query.spares_successors && options.uid.is_none() {
-        options.uid = codec::decode(context.kind, listed)?["metadata"]["uid"].as_str().map(str::to_owned);
+        options.uid =
+            codec::decode(context.kind, listed)?["metadata"]["uid"].as_str().map(str::to_owned);
     }
-    let is_gone =
-        || api.store.snapshot().get(&listed.key).is_none_or(|live| live.create_revision != listed.create_revision);
+    let is_gone = || {
+        api.store
+            .snapshot()
+            .get(&listed.key)
+            .is_none_or(|live| live.create_revision != listed.create_revision)
+    };
     match delete::delete(api, &context, name, &options).await {
-        Err(status) if query.spares_successors && status.reason == StatusReason::Conflict && is_gone() => Ok(()),
+        Err(status)
+            if query.spares_successors && status.reason == StatusReason::Conflict && is_gone() =>
+        {
+            Ok(())
+        }
         outcome => outcome.map(drop),
     }
 }

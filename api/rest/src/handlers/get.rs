@@ -25,7 +25,9 @@ pub(crate) async fn serve(
 ) -> Result<Response, Status> {
     planted_panic!("handler", name);
     let snapshot = read::fresh(api, context, query).await?;
-    let entry = snapshot.get(context.key(name).as_bytes()).ok_or_else(|| Status::not_found(context.kind, name))?;
+    let entry = snapshot
+        .get(context.key(name).as_bytes())
+        .ok_or_else(|| Status::not_found(context.kind, name))?;
     respond(api, context, entry, format, api.now_us()).await
 }
 
@@ -38,7 +40,8 @@ pub(crate) async fn respond(
     now_us: i64,
 ) -> Result<Response, Status> {
     if entry.value_len() > UNCOUNTED_BYTES_MAX {
-        let is_converted = context.custom().is_some_and(|version| !custom::is_served_as_stored(version, entry));
+        let is_converted =
+            context.custom().is_some_and(|version| !custom::is_served_as_stored(version, entry));
         let bytes = if is_converted { decoded_size::of_entry(entry) } else { entry.value_len() };
         Box::pin(allowance::reserve_work(bytes)).await?;
     }
@@ -47,5 +50,9 @@ pub(crate) async fn respond(
         let body = enveloped(context.kind, entry);
         return Ok(typed(StatusCode::OK, Encoding::Protobuf.media_type(), body, &[]));
     }
-    Ok(json(StatusCode::OK, format.form.one(context, cached_forms::json(context.kind, entry), now_us)?, &[]))
+    Ok(json(
+        StatusCode::OK,
+        format.form.one(context, cached_forms::json(context.kind, entry), now_us)?,
+        &[],
+    ))
 }

@@ -46,7 +46,10 @@ impl ContinueToken {
     }
 
     fn decode(token: &str) -> Result<Self, Status> {
-        let parsed = URL_SAFE_NO_PAD.decode(token).ok().and_then(|bytes| api_json::from_slice::<Value>(&bytes).ok());
+        let parsed = URL_SAFE_NO_PAD
+            .decode(token)
+            .ok()
+            .and_then(|bytes| api_json::from_slice::<Value>(&bytes).ok());
         let read = parsed.and_then(|value| {
             (value["v"] == "trireme/1").then_some(())?;
             Some(Self {
@@ -75,8 +78,11 @@ pub(crate) async fn serve(
     query: &Query,
     format: ResponseFormat,
 ) -> Result<Response, Status> {
-    let filter =
-        SelectionPredicate::parse(context.kind, query.label_selector.as_deref(), query.field_selector.as_deref())?;
+    let filter = SelectionPredicate::parse(
+        context.kind,
+        query.label_selector.as_deref(),
+        query.field_selector.as_deref(),
+    )?;
     if format.form == Form::Metadata {
         return Err(Status::no_such_form("PartialObjectMetadata", "a list", context.kind, "List"));
     }
@@ -92,8 +98,12 @@ pub(crate) async fn page(
     filter: &SelectionPredicate,
 ) -> Result<Page, Status> {
     list_options::check(query, false, &api.config.gates)?;
-    if query.continue_token.is_some() && query.resource_version.as_deref().is_some_and(|version| version != "0") {
-        return Err(Status::bad_request("specifying resource version is not allowed when using continue"));
+    if query.continue_token.is_some()
+        && query.resource_version.as_deref().is_some_and(|version| version != "0")
+    {
+        return Err(Status::bad_request(
+            "specifying resource version is not allowed when using continue",
+        ));
     }
     let resumed = query.continue_token.as_deref().map(ContinueToken::decode).transpose()?;
     let prefix = context.prefix();
@@ -113,7 +123,12 @@ pub(crate) async fn page(
     };
 
     let candidates = || {
-        let stored = api.pods_by_node.candidates(&snapshot, (context.kind, filter), prefix.as_bytes(), after);
+        let stored = api.pods_by_node.candidates(
+            &snapshot,
+            (context.kind, filter),
+            prefix.as_bytes(),
+            after,
+        );
         stored.take_while(|entry| cut_after.as_ref().is_none_or(|last| entry.key <= *last))
     };
     let account = room.account().clone();
@@ -139,8 +154,12 @@ pub(crate) async fn page(
         Some(count) => count - items.len(),
         None => snapshot.range(prefix.as_bytes(), Some(last.as_bytes())).count(),
     });
-    let expires_us = resumed.as_ref().and_then(|token| token.expires_us).or(Some(api.now_us() + TOKEN_LIFETIME_US));
-    let next = last.map(|after| ContinueToken { revision: snapshot.revision(), after, expires_us }.encode());
+    let expires_us = resumed
+        .as_ref()
+        .and_then(|token| token.expires_us)
+        .or(Some(api.now_us() + TOKEN_LIFETIME_US));
+    let next = last
+        .map(|after| ContinueToken { revision: snapshot.revision(), after, expires_us }.encode());
     Ok(Page { items, revision: snapshot.revision(), next, remaining })
 }
 
@@ -159,7 +178,9 @@ async fn first(
 ) -> Result<(PastState, Reservation), Status> {
     let latest = read::at_least(api, context, query).await?;
     match read::revision(query)? {
-        Some(revision @ 1..) if is_exact(query) => read::past(api, context, PastRead { revision, ..past }).await,
+        Some(revision @ 1..) if is_exact(query) => {
+            read::past(api, context, PastRead { revision, ..past }).await
+        }
         _ => Ok((PastState::whole(latest), api.tenants.current().empty(Stage::Data))),
     }
 }
@@ -172,7 +193,10 @@ async fn continued(
     mut past: PastRead,
 ) -> Result<(PastState, Reservation), Status> {
     let expired = || {
-        Status::token_expired(ContinueToken { revision: NEWEST, after: token.after.clone(), expires_us: None }.encode())
+        Status::token_expired(
+            ContinueToken { revision: NEWEST, after: token.after.clone(), expires_us: None }
+                .encode(),
+        )
     };
     if token.expires_us.is_some_and(|end_us| api.now_us() >= end_us) {
         return Err(expired());
@@ -206,8 +230,11 @@ mod tests {
 
     #[test]
     fn a_token_comes_back_and_another_is_refused() {
-        let token =
-            ContinueToken { revision: 7, after: "/registry/core/pods/default/a".to_owned(), expires_us: Some(9) };
+        let token = ContinueToken {
+            revision: 7,
+            after: "/registry/core/pods/default/a".to_owned(),
+            expires_us: Some(9),
+        };
         assert_eq!(ContinueToken::decode(&token.encode()).unwrap(), token);
         assert!(ContinueToken::decode("rubbish").is_err());
     }

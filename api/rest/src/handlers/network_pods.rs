@@ -43,16 +43,19 @@ async fn list(api: &Api) -> Result<Body, Status> {
     let entries: Vec<_> = snapshot.range(prefix.as_bytes(), None).cloned().collect();
 
     let head = format!(r#"{{"metadata":{{"resourceVersion":"{}"}},"items":["#, snapshot.revision());
-    let pods = entries.into_iter().filter_map(|entry| reduce(&entry)).enumerate().map(move |(index, pod)| {
-        let _dropped_with_the_entries = &room;
-        if index == 0 { pod.to_string() } else { format!(",{pod}") }
-    });
+    let pods = entries.into_iter().filter_map(|entry| reduce(&entry)).enumerate().map(
+        move |(index, pod)| {
+            let _dropped_with_the_entries = &room;
+            if index == 0 { pod.to_string() } else { format!(",{pod}") }
+        },
+    );
     let parts = stream::iter([head].into_iter().chain(pods).chain(["]}".to_owned()]));
     Ok(Body::from_stream(parts.map(Ok::<_, Infallible>)))
 }
 
 fn watch(api: &Api, query: &Query) -> Result<Body, Status> {
-    let after = revision(query)?.ok_or_else(|| Status::bad_request("a watch needs the resourceVersion of a list"))?;
+    let after = revision(query)?
+        .ok_or_else(|| Status::bad_request("a watch needs the resourceVersion of a list"))?;
     let mut cursor = api
         .store
         .watch(POD.key_prefix().as_bytes(), after)
@@ -91,12 +94,15 @@ fn line(event: &Event) -> Option<String> {
 fn reduce(entry: &Entry) -> Option<Value> {
     let pod = decode(&POD, entry).ok()?;
     let (metadata, spec, status) = (&pod["metadata"], &pod["spec"], &pod["status"]);
-    if !has(spec, "nodeName") || is_true(spec, "hostNetwork") || matches!(text(status, "phase"), "Succeeded" | "Failed")
+    if !has(spec, "nodeName")
+        || is_true(spec, "hostNetwork")
+        || matches!(text(status, "phase"), "Succeeded" | "Failed")
     {
         return None;
     }
     let containers = items(spec, "containers").iter().chain(items(spec, "initContainers"));
-    let ports: Vec<_> = containers.flat_map(|it| items(it, "ports")).filter(|port| has(port, "name")).collect();
+    let ports: Vec<_> =
+        containers.flat_map(|it| items(it, "ports")).filter(|port| has(port, "name")).collect();
     let addresses: Vec<_> = items(status, "podIPs").iter().map(|address| &address["ip"]).collect();
     Some(json!({
         "metadata": {"namespace": metadata["namespace"], "name": metadata["name"], "labels": metadata["labels"]},

@@ -76,31 +76,45 @@ async fn patch_or_create(
     loop {
         attempt += 1;
         let config = match (try_run(api, context, name, subresource, patch, true).await, patch) {
-            (Err(WriteError::Refused(Refusal::NotFound)), Patch::Apply { config, .. }) if subresource.is_empty() => {
+            (Err(WriteError::Refused(Refusal::NotFound)), Patch::Apply { config, .. })
+                if subresource.is_empty() =>
+            {
                 config
             }
             // Data that is copied to another field is quoted by the validation of that field.
             (Err(error), _) if context.kind.sealed && patch.copies_values() => {
                 let Status { code, reason, .. } = error.status(context.kind, name);
-                return Err(Status::new(code, reason, format!("the patch is refused: {}", redaction::REDACTED)));
+                return Err(Status::new(
+                    code,
+                    reason,
+                    format!("the patch is refused: {}", redaction::REDACTED),
+                ));
             }
             (other, _) => return other.map_err(|error| error.status(context.kind, name)),
         };
         match create(api, context, name, config).await {
             // Another client was quicker: the object exists and can be updated.
-            Err(status) if status.reason == StatusReason::AlreadyExists && attempt < CREATE_ATTEMPTS => {}
+            Err(status)
+                if status.reason == StatusReason::AlreadyExists && attempt < CREATE_ATTEMPTS => {}
             other => return other,
         }
     }
 }
 
 /// Creates the object that a configuration describes.
-async fn create(api: &Api, context: &Context, name: &str, config: &Value) -> Result<Written, Status> {
+async fn create(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    config: &Value,
+) -> Result<Written, Status> {
     update::check_name_and_namespace(context, name, config)?;
     crate::authorization::check_creation(api, context, name).await?;
     let given = |field: &str| config["metadata"][field].as_str().filter(|text| !text.is_empty());
     if let Some(uid) = given("uid") {
-        let why = format!("uid mismatch: the provided object specified uid {uid}, and no existing object was found");
+        let why = format!(
+            "uid mismatch: the provided object specified uid {uid}, and no existing object was found"
+        );
         return Err(Status::conflict(context.kind, name, &why));
     }
     // A resourceVersion is compared with an existing object only.
@@ -120,19 +134,28 @@ pub(crate) fn read(
         return read_configuration(ty, context, query, incoming);
     }
     if query.force {
-        return Err(invalid_option(Reason::Forbidden, "force", "Forbidden: may not be specified for non-apply patch"));
+        return Err(invalid_option(
+            Reason::Forbidden,
+            "force",
+            "Forbidden: may not be specified for non-apply patch",
+        ));
     }
     if incoming.content_type == cbor::MEDIA_TYPE {
         return Err(Status::unsupported_media_type(&PATCHES));
     }
-    let parsed = parse::json(&incoming.bytes)
-        .map_err(|why| Status::bad_request(format!("error decoding patch: {}", redaction::syntax(ty.kind, why))))?;
+    let parsed = parse::json(&incoming.bytes).map_err(|why| {
+        Status::bad_request(format!("error decoding patch: {}", redaction::syntax(ty.kind, why)))
+    })?;
     let patch = match incoming.content_type.as_str() {
-        "application/json-patch+json" => return read_operations(ty.kind, context.validation, parsed),
+        "application/json-patch+json" => {
+            return read_operations(ty.kind, context.validation, parsed);
+        }
         "application/merge-patch+json" => Patch::Merge(parsed.value),
         _ if context.kind.is_custom() => {
-            let accepted: Vec<&str> =
-                PATCHES.into_iter().filter(|media_type| !media_type.contains("strategic")).collect();
+            let accepted: Vec<&str> = PATCHES
+                .into_iter()
+                .filter(|media_type| !media_type.contains("strategic"))
+                .collect();
             return Err(Status::unsupported_media_type(&accepted));
         }
         "application/strategic-merge-patch+json" => Patch::Strategic(parsed.value),
@@ -151,9 +174,13 @@ fn read_operations(
         FieldValidation::Ignore => Vec::new(),
         _ => json_patch::unknown_fields(&parsed.value).map_err(|error| patch_error(kind, error))?,
     };
-    let strays = report_strays(&unknown, &parsed.duplicates, validation)
-        .map_err(|error| invalid_result(&redaction::quote(kind, &parsed.value), &error.to_string()))?;
-    Ok((Patch::Json(parsed.value), strays.iter().map(|stray| format!("json patch {stray}")).collect()))
+    let strays = report_strays(&unknown, &parsed.duplicates, validation).map_err(|error| {
+        invalid_result(&redaction::quote(kind, &parsed.value), &error.to_string())
+    })?;
+    Ok((
+        Patch::Json(parsed.value),
+        strays.iter().map(|stray| format!("json patch {stray}")).collect(),
+    ))
 }
 
 fn read_configuration(
@@ -167,10 +194,15 @@ fn read_configuration(
         return Err(invalid_option(Reason::Required, "fieldManager", why));
     }
     let parsed = match incoming.content_type.as_str() {
-        cbor::APPLY_MEDIA_TYPE => cbor::parse(&incoming.bytes).map_err(|why| redaction::quote(ty.kind, why)),
-        _ => parse::yaml(&incoming.bytes).map_err(|why| redaction::syntax(ty.kind, why).to_string()),
+        cbor::APPLY_MEDIA_TYPE => {
+            cbor::parse(&incoming.bytes).map_err(|why| redaction::quote(ty.kind, why))
+        }
+        _ => {
+            parse::yaml(&incoming.bytes).map_err(|why| redaction::syntax(ty.kind, why).to_string())
+        }
     };
-    let parsed = parsed.map_err(|why| Status::bad_request(format!("error encoding patch: {why}")))?;
+    let parsed =
+        parsed.map_err(|why| Status::bad_request(format!("error encoding patch: {why}")))?;
     let config = parsed.value;
     let (api_version, named) = (config["apiVersion"].as_str(), config["kind"].as_str());
     if api_version.is_none_or(str::is_empty) || named.is_none_or(str::is_empty) {
@@ -190,7 +222,10 @@ fn read_configuration(
 }
 
 fn invalid_option(reason: Reason, field: &str, message: &str) -> Status {
-    Status::invalid_options("PatchOptions", &[Cause { reason, field: field.to_owned(), message: message.to_owned() }])
+    Status::invalid_options(
+        "PatchOptions",
+        &[Cause { reason, field: field.to_owned(), message: message.to_owned() }],
+    )
 }
 
 /// Warnings about duplicate fields of a configuration, or their refusal, by `fieldValidation`.
@@ -213,7 +248,9 @@ pub(crate) async fn run(
     subresource: &str,
     patch: &Patch,
 ) -> Result<Written, Status> {
-    try_run(api, context, name, subresource, patch, false).await.map_err(|error| error.status(context.kind, name))
+    try_run(api, context, name, subresource, patch, false)
+        .await
+        .map_err(|error| error.status(context.kind, name))
 }
 
 async fn try_run(
@@ -237,16 +274,23 @@ async fn try_run(
         && matches!(patch, Patch::Apply { .. })
         && context.custom().is_some_and(|version| version.resource().webhook().is_none());
     let make = |old: &Value| {
-        let (new, warnings) = patch.apply_to(context.object_type(), &versions, context.validation, old, &writer)?;
-        if needs_declared_fields && let Some(why) = undeclared_field(&versions, &api_version, old, &new) {
+        let (new, warnings) =
+            patch.apply_to(context.object_type(), &versions, context.validation, old, &writer)?;
+        if needs_declared_fields
+            && let Some(why) = undeclared_field(&versions, &api_version, old, &new)
+        {
             return Err(Status::unknown(why));
         }
         update::check_name_and_namespace(context, name, &new)?;
         *dropped.lock() = warnings;
         Ok(new)
     };
-    let change =
-        Change { subresource, make: &make, tracked: matches!(patch, Patch::Apply { .. }), is_patch: is_of_client };
+    let change = Change {
+        subresource,
+        make: &make,
+        tracked: matches!(patch, Patch::Apply { .. }),
+        is_patch: is_of_client,
+    };
     let mut written = update::try_run(api, context, name, change, &versions)
         .await
         .map_err(|failure| failure.with_warnings(dropped.lock().clone()))?;
@@ -278,10 +322,13 @@ impl Patch {
         let warnings = ty.prune(&mut new, &[], validation).map_err(|error| {
             let mut patched = old.clone();
             match (self, self.patch_value(ty.kind, schema, &mut patched)) {
-                (Self::Strategic(patch), _) => {
-                    invalid_result(&redaction::quote(ty.kind, text_of(patch)), &error.of_conversion())
+                (Self::Strategic(patch), _) => invalid_result(
+                    &redaction::quote(ty.kind, text_of(patch)),
+                    &error.of_conversion(),
+                ),
+                (_, Ok(())) => {
+                    invalid_result(&redaction::quote(ty.kind, &patched), &error.to_string())
                 }
-                (_, Ok(())) => invalid_result(&redaction::quote(ty.kind, &patched), &error.to_string()),
                 (_, Err(status)) => status,
             }
         })?;
@@ -291,10 +338,17 @@ impl Patch {
     /// Whether it may bring a value from `data` or the annotations to a field outside of `data`.
     fn copies_values(&self) -> bool {
         let Self::Json(Value::Array(operations)) = self else { return false };
-        operations.iter().any(|operation| has(operation, "from") && !text(operation, "path").starts_with("/data/"))
+        operations.iter().any(|operation| {
+            has(operation, "from") && !text(operation, "path").starts_with("/data/")
+        })
     }
 
-    fn patch_value(&self, kind: &Kind, schema: Schema<'_>, target: &mut Value) -> Result<(), Status> {
+    fn patch_value(
+        &self,
+        kind: &Kind,
+        schema: Schema<'_>,
+        target: &mut Value,
+    ) -> Result<(), Status> {
         match self {
             Self::Json(patch) => json_patch::apply(target, patch),
             Self::Merge(patch) => merge::apply(target, patch),
@@ -309,7 +363,9 @@ fn patch_error(kind: &Kind, error: PatchError) -> Status {
     match error {
         PatchError::Malformed(message) => Status::bad_request(message),
         PatchError::Failed(message) => Status::unknown(redaction::quote(kind, message)),
-        PatchError::TooLarge { .. } => Status::new(413, StatusReason::RequestEntityTooLarge, error.to_string()),
+        PatchError::TooLarge { .. } => {
+            Status::new(413, StatusReason::RequestEntityTooLarge, error.to_string())
+        }
         PatchError::DoesNotApply(_) | PatchError::TestFailed(_) => {
             tracing::debug!(why = redaction::quote(kind, &error), "a patch does not apply");
             Status::unprocessable("the server rejected our request due to an error in our request")
@@ -320,14 +376,20 @@ fn patch_error(kind: &Kind, error: PatchError) -> Status {
 /// 422 for a patch whose result does not fit the schema, in Kubernetes' words.
 fn invalid_result(shown: &str, error: &str) -> Status {
     let finding = format!("Invalid value: {shown:?}: {error}");
-    Status::unprocessable(format!(" \"\" is invalid: patch: {finding}")).cause("FieldValueInvalid", &finding, "patch")
+    Status::unprocessable(format!(" \"\" is invalid: patch: {finding}")).cause(
+        "FieldValueInvalid",
+        &finding,
+        "patch",
+    )
 }
 
 fn apply_error(config: &Value, error: &ApplyError) -> Status {
     match error {
         ApplyError::Conflicts(conflicts) => Status::apply_conflicts(conflicts, error.to_string()),
         ApplyError::ManagedFieldsPresent => Status::bad_request(error.to_string()),
-        ApplyError::Untyped(_) | ApplyError::Inconvertible(_) => Status::unknown(error.of_object(config)),
+        ApplyError::Untyped(_) | ApplyError::Inconvertible(_) => {
+            Status::unknown(error.of_object(config))
+        }
     }
 }
 
@@ -343,9 +405,13 @@ fn relevant_part(ty: ObjectType<'_>, config: &Value, subresource: &str) -> Value
     match subresource {
         "" if ty.has_plain_status() => {}
         "" => drop(parts.remove("status")),
-        "status" => parts.retain(|part, _| matches!(part.as_str(), "apiVersion" | "kind" | "metadata" | "status")),
+        "status" => parts.retain(|part, _| {
+            matches!(part.as_str(), "apiVersion" | "kind" | "metadata" | "status")
+        }),
         "ephemeralcontainers" => {
-            parts.retain(|part, _| matches!(part.as_str(), "apiVersion" | "kind" | "metadata" | "spec"));
+            parts.retain(|part, _| {
+                matches!(part.as_str(), "apiVersion" | "kind" | "metadata" | "spec")
+            });
             keep(parts.get_mut("metadata"), &["name", "namespace", "uid", "resourceVersion"]);
             keep(parts.get_mut("spec"), &["ephemeralContainers"]);
         }

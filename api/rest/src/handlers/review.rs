@@ -47,7 +47,8 @@ pub(crate) async fn answer(
     if resource.plural == "selfsubjectreviews" {
         review["metadata"] = json!({"creationTimestamp": api_kinds::time::rfc3339(api.now_us())});
     }
-    let mut barrier = ReadBarrier::new(Freshness::Linearizable, Instant::now() + api.config.request_timeout);
+    let mut barrier =
+        ReadBarrier::new(Freshness::Linearizable, Instant::now() + api.config.request_timeout);
     review["status"] = match resource.plural {
         "selfsubjectreviews" => json!({"userInfo": identity.user_info()}),
         "tokenreviews" => Box::pin(token(api, &review["spec"], &mut barrier)).await?,
@@ -57,7 +58,9 @@ pub(crate) async fn answer(
     match (resource.plural, managers) {
         // Kubernetes answers these two with an object of its own.
         ("selfsubjectreviews", _) | (_, None) => {}
-        ("selfsubjectrulesreviews", _) => (review["metadata"], review["spec"]) = (json!({}), json!({})),
+        ("selfsubjectrulesreviews", _) => {
+            (review["metadata"], review["spec"]) = (json!({}), json!({}))
+        }
         (_, Some(managers)) => review["metadata"]["managedFields"] = managers,
     }
     Ok(respond(StatusCode::CREATED, review.to_string(), &warnings))
@@ -83,7 +86,13 @@ fn schema_name(resource: &Resource<'_>, kind: &str) -> String {
 /// The `managedFields` of a review as it was sent.
 fn managers(resource: &Resource<'_>, review: &Value, manager: &str, now_us: i64) -> Option<Value> {
     let schema = Schema::named(&schema_name(resource, kind(resource)?))?;
-    let writer = Writer { manager, api_version: text(review, "apiVersion"), subresource: "", now_us, reset: &[] };
+    let writer = Writer {
+        manager,
+        api_version: text(review, "apiVersion"),
+        subresource: "",
+        now_us,
+        reset: &[],
+    };
     api_json::from_slice(&managers_of_new(schema, review, &writer)?).ok()
 }
 
@@ -93,7 +102,8 @@ async fn token(api: &Api, spec: &Value, barrier: &mut ReadBarrier) -> Result<Val
     if token.is_empty() {
         return Err(Status::bad_request("token is required for TokenReview in authentication"));
     }
-    let audiences: Vec<String> = items(spec, "audiences").iter().filter_map(Value::as_str).map(str::to_owned).collect();
+    let audiences: Vec<String> =
+        items(spec, "audiences").iter().filter_map(Value::as_str).map(str::to_owned).collect();
     Ok(match bearer_token::authenticate(api, token, &audiences, barrier).await {
         Ok((identity, audiences)) => {
             json!({"authenticated": true, "user": identity.user_info(), "audiences": audiences})

@@ -30,7 +30,8 @@ pub(super) async fn select<'s, I: Iterator<Item = &'s Arc<Entry>>>(
         let mut certain = 0;
         let mut needs_conversion = false;
         for entry in candidates() {
-            if context.custom().is_some_and(|version| !custom::is_served_as_stored(version, entry)) {
+            if context.custom().is_some_and(|version| !custom::is_served_as_stored(version, entry))
+            {
                 needs_conversion = true;
                 certain += usize::from(filter.is_empty());
             } else if filter.selects(context.kind, entry) {
@@ -57,16 +58,26 @@ pub(super) async fn select<'s, I: Iterator<Item = &'s Arc<Entry>>>(
                 let mut batch = items::batch(rest.iter());
                 custom::cut_to_batch(version, &mut batch);
                 keeps_converted = batch.len() == entries.len();
-                let _work = account.reserve(Stage::Work, work_bytes(&batch), context.deadline).await?;
+                let _work =
+                    account.reserve(Stage::Work, work_bytes(&batch), context.deadline).await?;
                 Box::pin(custom::serve_all(api, version, batch.iter_mut().collect())).await?;
-                let pairs = batch.iter().zip(rest).filter(|(served, _)| filter.selects(context.kind, served));
-                selected.extend(pairs.map(|(served, stored)| if keeps_converted { served } else { stored }).cloned());
+                let pairs = batch
+                    .iter()
+                    .zip(rest)
+                    .filter(|(served, _)| filter.selects(context.kind, served));
+                selected.extend(
+                    pairs
+                        .map(|(served, stored)| if keeps_converted { served } else { stored })
+                        .cloned(),
+                );
                 rest = &rest[batch.len()..];
             }
             selected.truncate(wanted);
             Ok(match keeps_converted {
                 true => Items::served(selected, room),
-                false => Items::stored(selected, room, converter(api.clone(), version.clone(), account)),
+                false => {
+                    Items::stored(selected, room, converter(api.clone(), version.clone(), account))
+                }
             })
         }
         _ => Ok(Items::served(entries, room)),

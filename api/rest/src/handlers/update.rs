@@ -70,10 +70,15 @@ pub(crate) async fn replace(
 ) -> Result<Written, Status> {
     let kind = context.kind;
     check_name_and_namespace(context, name, &object)?;
-    let pinned = object["metadata"]["resourceVersion"].as_str().is_some_and(|v| !v.is_empty() && v != "0");
+    let pinned =
+        object["metadata"]["resourceVersion"].as_str().is_some_and(|v| !v.is_empty() && v != "0");
     // A missing object is not found, or created, whatever its resourceVersion.
     let make = |_: &Value| {
-        if pinned || kind.strategy.unconditional_update { Ok(object.clone()) } else { Err(unversioned(kind, name)) }
+        if pinned || kind.strategy.unconditional_update {
+            Ok(object.clone())
+        } else {
+            Err(unversioned(kind, name))
+        }
     };
     let creates = kind.strategy.create_on_update && subresource.is_empty();
     let change = Change { subresource, make: &make, tracked: false, is_patch: false };
@@ -97,8 +102,15 @@ fn unversioned(kind: &Kind, name: &str) -> Status {
 }
 
 /// Updates an object. An update that names no revision is repeated when the object has changed meanwhile.
-pub(crate) async fn run(api: &Api, context: &Context, name: &str, change: Change<'_>) -> Result<Written, Status> {
-    try_run(api, context, name, change, &Versions::of(context)).await.map_err(|error| error.status(context.kind, name))
+pub(crate) async fn run(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    change: Change<'_>,
+) -> Result<Written, Status> {
+    try_run(api, context, name, change, &Versions::of(context))
+        .await
+        .map_err(|error| error.status(context.kind, name))
 }
 
 /// As [`run`], for callers that create an object that does not exist, or whose change converts by `versions`.
@@ -130,10 +142,17 @@ async fn try_update(
     let (kind, ty) = (context.kind, context.object_type());
     let served = custom::served(api, context, &entry).await.map_err(WriteError::OnSnapshot)?;
     let old = codec::decode(kind, &served).map_err(WriteError::OnSnapshot)?;
-    let mut new = versions.run(api, || (change.make)(&old)).await.flatten().map_err(WriteError::OnSnapshot)?;
-    check_preconditions(context, name, &old, &new, change.is_patch).map_err(WriteError::OnSnapshot)?;
-    let patched_uid =
-        new["metadata"]["uid"].as_str().filter(|uid| change.is_patch && !uid.is_empty()).map(str::to_owned);
+    let mut new = versions
+        .run(api, || (change.make)(&old))
+        .await
+        .flatten()
+        .map_err(WriteError::OnSnapshot)?;
+    check_preconditions(context, name, &old, &new, change.is_patch)
+        .map_err(WriteError::OnSnapshot)?;
+    let patched_uid = new["metadata"]["uid"]
+        .as_str()
+        .filter(|uid| change.is_patch && !uid.is_empty())
+        .map(str::to_owned);
     keep_system_metadata(&old, &mut new, change.subresource.is_empty() && !context.trusted);
     let duplicates = meta::deduplicate_owners(&mut new, change.is_patch);
     if let Some(uid) = patched_uid {
@@ -146,7 +165,9 @@ async fn try_update(
     // No manager owns what webhooks and policies add. Without them the strategy comes first, so that none owns what it resets.
     let tracks_early = !change.tracked && admission::may_mutate(api, &request);
     if tracks_early {
-        track_managed_fields(api, &request, versions, &mut new).await.map_err(WriteError::OnSnapshot)?;
+        track_managed_fields(api, &request, versions, &mut new)
+            .await
+            .map_err(WriteError::OnSnapshot)?;
     }
     *warnings = admission::mutate(api, &request, &mut new).await.map_err(WriteError::OnSnapshot)?;
     warnings.extend(duplicates.into_iter().chain(meta::deduplicate_owners(&mut new, true)));
@@ -155,13 +176,16 @@ async fn try_update(
     }
     (strategy.drop_disabled)(&mut new, Some(&old), gates);
     match change.subresource {
-        "" | "scale" => strategy.prepare_enabled(&mut new, gates, |new| (strategy.prepare_update)(new, &old)),
+        "" | "scale" => {
+            strategy.prepare_enabled(&mut new, gates, |new| (strategy.prepare_update)(new, &old))
+        }
         "status" => (strategy.prepare_status)(&mut new, &old),
         other => partial_update(other).iter().for_each(|rules| (rules.prepare)(&mut new, &old)),
     }
     if change.subresource.is_empty() && kind.is(&autoscaling::v1::HORIZONTAL_POD_AUTOSCALER) {
         let stored = codec::decode(kind.stored(), &served).map_err(WriteError::OnSnapshot)?;
-        strategy.prepare_enabled(&mut new, gates, |new| autoscaling::v1::count_rewrite(new, &stored));
+        strategy
+            .prepare_enabled(&mut new, gates, |new| autoscaling::v1::count_rewrite(new, &stored));
     }
     if change.subresource == "status" && kind.is(&volume::PERSISTENT_VOLUME) {
         volume::stamp_phase(&mut new, &old, api.now_us());
@@ -169,14 +193,19 @@ async fn try_update(
     let schema = ty.schema().map_err(WriteError::OnSnapshot)?;
     // Before validation, which need not see the managedFields that clients send.
     if !change.tracked && !tracks_early {
-        track_managed_fields(api, &request, versions, &mut new).await.map_err(WriteError::OnSnapshot)?;
+        track_managed_fields(api, &request, versions, &mut new)
+            .await
+            .map_err(WriteError::OnSnapshot)?;
     }
     let causes = validate(api, context, change.subresource, &new, &old, warnings);
     admission::refuse_invalid(api, &request, &new, causes).await.map_err(WriteError::OnSnapshot)?;
     warnings.extend(warning::of(context, change.subresource, &new, Some(&old)));
-    warnings.extend(admission::validate(api, &request, &new).await.map_err(WriteError::OnSnapshot)?);
+    warnings
+        .extend(admission::validate(api, &request, &new).await.map_err(WriteError::OnSnapshot)?);
     let allocations = match change.subresource {
-        "" => service_allocator::allocate(api, context, &mut new, Some(&old)).await.map_err(WriteError::OnSnapshot)?,
+        "" => service_allocator::allocate(api, context, &mut new, Some(&old))
+            .await
+            .map_err(WriteError::OnSnapshot)?,
         _ => service_allocator::Allocations::default(),
     };
     fill_zero_values(schema, &mut new);
@@ -187,8 +216,17 @@ async fn try_update(
     let unchanged = is_unchanged(api, context, &entry, &encoded, &new, &old);
     if unchanged || context.dry_run {
         allocations.release(api, context).await;
-        let bytes = if unchanged { cached_forms::json(kind, &served) } else { encoded.at(entry.mod_revision) };
-        let written = Written { bytes, revision: entry.mod_revision, created: false, warnings: take(warnings) };
+        let bytes = if unchanged {
+            cached_forms::json(kind, &served)
+        } else {
+            encoded.at(entry.mod_revision)
+        };
+        let written = Written {
+            bytes,
+            revision: entry.mod_revision,
+            created: false,
+            warnings: take(warnings),
+        };
         return Ok((written, AnswerBasis::Snapshot));
     }
     let expect = Expect::At(entry.mod_revision);
@@ -198,17 +236,30 @@ async fn try_update(
     } else if is_heartbeat(context, change.subresource, &new, &old) {
         let key = context.key(name);
         let put = Action::Put(encoded.payload(kind, key.as_bytes(), &*api.config.keyring));
-        commit(&*api.store, api.as_heartbeat(command(context, key, expect, put)), context.deadline).await
+        commit(&*api.store, api.as_heartbeat(command(context, key, expect, put)), context.deadline)
+            .await
     } else {
-        admission::put(api, &request, admission::demand(api, &request, &new), expect, &encoded).await
+        admission::put(api, &request, admission::demand(api, &request, &new), expect, &encoded)
+            .await
     };
     match outcome {
         Ok(revision) => {
-            service_allocator::release_unused(api, context, Some(&old), (!is_removed).then_some(&new)).await;
+            service_allocator::release_unused(
+                api,
+                context,
+                Some(&old),
+                (!is_removed).then_some(&new),
+            )
+            .await;
             if is_removed {
                 allocations.release(api, context).await;
             }
-            let written = Written { bytes: encoded.at(revision), revision, created: false, warnings: take(warnings) };
+            let written = Written {
+                bytes: encoded.at(revision),
+                revision,
+                created: false,
+                warnings: take(warnings),
+            };
             Ok((written, AnswerBasis::Committed))
         }
         Err(failure) => {
@@ -299,9 +350,17 @@ fn validate(
 }
 
 /// The findings of the kind's own rules, by subresource.
-fn validate_fields(api: &Api, context: &Context, subresource: &str, new: &Value, old: &Value) -> Causes {
+fn validate_fields(
+    api: &Api,
+    context: &Context,
+    subresource: &str,
+    new: &Value,
+    old: &Value,
+) -> Causes {
     let strategy = &context.kind.strategy;
-    let of_change = |check: fn(&Value, &Value) -> Causes| new_causes(new, old, &mut |object| check(object, old));
+    let of_change = |check: fn(&Value, &Value) -> Causes| {
+        new_causes(new, old, &mut |object| check(object, old))
+    };
     let mut causes = new_causes(new, old, &mut |object| meta::validate(context.kind, object));
     causes.extend(meta::validate_update(new, old));
     match subresource {
@@ -310,11 +369,15 @@ fn validate_fields(api: &Api, context: &Context, subresource: &str, new: &Value,
             causes.extend(new_causes(new, old, &mut |object| (strategy.validate)(object)));
             causes.extend(of_change(strategy.validate_update));
             let gates = &api.config.gates;
-            causes.extend(new_causes(new, old, &mut |object| (strategy.validate_gated)(object, Some(old), gates)));
+            causes.extend(new_causes(new, old, &mut |object| {
+                (strategy.validate_gated)(object, Some(old), gates)
+            }));
         }
         "status" => causes.extend(of_change(strategy.validate_status)),
         "finalize" => causes.extend(of_change(validate_finalize)),
-        other => causes.extend(partial_update(other).iter().flat_map(|rules| of_change(rules.validate))),
+        other => {
+            causes.extend(partial_update(other).iter().flat_map(|rules| of_change(rules.validate)))
+        }
     }
     causes
 }
@@ -334,21 +397,26 @@ fn is_unchanged(
         return false;
     }
     let parsed = |json: &[u8]| api_json::from_slice::<Value>(json).ok();
-    let is_current =
-        || !context.kind.is_custom() || parsed(&entry.value()) == parsed(&encoded.stored_at(entry.mod_revision));
+    let is_current = || {
+        !context.kind.is_custom()
+            || parsed(&entry.value()) == parsed(&encoded.stored_at(entry.mod_revision))
+    };
     // Another order of fields is no change. Comparing the bytes first is cheap, and most writes without a change have the same.
-    entry.same_as(&encoded.json) || (differs_only_in(&["resourceVersion"], new, old) && is_current())
+    entry.same_as(&encoded.json)
+        || (differs_only_in(&["resourceVersion"], new, old) && is_current())
 }
 
 /// Whether two objects are equal but for some fields of their metadata. Kind and apiVersion may be missing.
 fn differs_only_in(of_metadata: &[&str], new: &Value, old: &Value) -> bool {
     let same = |new: &Value, old: &Value, but: &[&str]| {
         let (Value::Object(new), Value::Object(old)) = (new, old) else { return false };
-        let counted = |fields: &Map| fields.keys().filter(|name| !but.contains(&name.as_str())).count();
+        let counted =
+            |fields: &Map| fields.keys().filter(|name| !but.contains(&name.as_str())).count();
         let mut fields = new.iter().filter(|(name, _)| !but.contains(&name.as_str()));
         counted(new) == counted(old) && fields.all(|(name, value)| old.get(name) == Some(value))
     };
-    same(new, old, &["kind", "apiVersion", "metadata"]) && same(&new["metadata"], &old["metadata"], of_metadata)
+    same(new, old, &["kind", "apiVersion", "metadata"])
+        && same(&new["metadata"], &old["metadata"], of_metadata)
 }
 
 /// Whether an object is being deleted and this update removes its last finalizer: then it is deleted.
@@ -359,7 +427,13 @@ fn completes_deletion(kind: &Kind, object: &Value) -> bool {
         && metadata["deletionGracePeriodSeconds"].as_i64().unwrap_or(0) == 0
 }
 
-fn check_preconditions(context: &Context, name: &str, old: &Value, new: &Value, is_patch: bool) -> Result<(), Status> {
+fn check_preconditions(
+    context: &Context,
+    name: &str,
+    old: &Value,
+    new: &Value,
+    is_patch: bool,
+) -> Result<(), Status> {
     let (new, old) = (&new["metadata"], &old["metadata"]);
     if let Some(uid) = new["uid"].as_str().filter(|uid| !uid.is_empty() && !is_patch)
         && old["uid"] != uid
@@ -371,7 +445,9 @@ fn check_preconditions(context: &Context, name: &str, old: &Value, new: &Value, 
         return Err(Status::conflict(context.kind, name, &why));
     }
     match new["resourceVersion"].as_str() {
-        Some(version) if !version.is_empty() && version != "0" && old["resourceVersion"] != version => {
+        Some(version)
+            if !version.is_empty() && version != "0" && old["resourceVersion"] != version =>
+        {
             Err(Status::modified(context.kind, name))
         }
         _ => Ok(()),
@@ -379,7 +455,11 @@ fn check_preconditions(context: &Context, name: &str, old: &Value, new: &Value, 
 }
 
 /// Refuses an object with another name or namespace than its path.
-pub(crate) fn check_name_and_namespace(context: &Context, name: &str, object: &Value) -> Result<(), Status> {
+pub(crate) fn check_name_and_namespace(
+    context: &Context,
+    name: &str,
+    object: &Value,
+) -> Result<(), Status> {
     let given = |field: &str| object["metadata"][field].as_str().unwrap_or_default();
     match given("name") {
         "" => {
@@ -413,7 +493,8 @@ fn keep_system_metadata(old: &Value, new: &mut Value, shows_deletion: bool) {
     ] {
         let stored = old["metadata"].get(field);
         let is_attempt = metadata.get(field).is_some_and(|sent| !sent.is_null())
-            && (field == "deletionGracePeriodSeconds" || (field == "deletionTimestamp" && stored.is_none()));
+            && (field == "deletionGracePeriodSeconds"
+                || (field == "deletionTimestamp" && stored.is_none()));
         match stored {
             _ if is_attempt && shows_deletion => {}
             Some(value) => drop(metadata.insert(field.to_owned(), value.clone())),

@@ -87,15 +87,16 @@ pub(crate) async fn serve(
     format: ResponseFormat,
 ) -> Result<Response, Status> {
     let watcher = match begin(api, context, name, query, format).await? {
-        WatchStart::Refused(event) => return Ok(typed(StatusCode::OK, media_type(format.encoding), event, &[])),
+        WatchStart::Refused(event) => {
+            return Ok(typed(StatusCode::OK, media_type(format.encoding), event, &[]));
+        }
         WatchStart::Watcher(watcher) => watcher,
     };
-    let chunks =
-        stream::unfold(
-            watcher,
-            |mut watcher| async move { Some((Ok::<_, Infallible>(watcher.next().await?), watcher)) },
-        );
-    let mut response = typed(StatusCode::OK, media_type(format.encoding), Body::from_stream(chunks), &[]);
+    let chunks = stream::unfold(watcher, |mut watcher| async move {
+        Some((Ok::<_, Infallible>(watcher.next().await?), watcher))
+    });
+    let mut response =
+        typed(StatusCode::OK, media_type(format.encoding), Body::from_stream(chunks), &[]);
     response.extensions_mut().insert(EndsWhenUnread);
     Ok(response)
 }
@@ -108,15 +109,19 @@ pub(super) async fn begin(
     query: &Query,
     format: ResponseFormat,
 ) -> Result<WatchStart, Status> {
-    let mut filter =
-        SelectionPredicate::parse(context.kind, query.label_selector.as_deref(), query.field_selector.as_deref())?;
+    let mut filter = SelectionPredicate::parse(
+        context.kind,
+        query.label_selector.as_deref(),
+        query.field_selector.as_deref(),
+    )?;
     if !name.is_empty() {
         filter = filter.named(name);
     }
     list_options::check(query, true, &api.config.gates)?;
     let (start, initial) = start_position(api, context, query, &filter).await?;
     let mut cursor = match open_cursor(api, context, &filter, start) {
-        Ok(cursor) => quorum::until_lost(&*api.store, cursor).map_err(|error| Status::from_watch_error(&error))?,
+        Ok(cursor) => quorum::until_lost(&*api.store, cursor)
+            .map_err(|error| Status::from_watch_error(&error))?,
         Err(error) => {
             return Ok(WatchStart::Refused(framed(
                 format.encoding,
@@ -126,8 +131,10 @@ pub(super) async fn begin(
         }
     };
     let now = Instant::now();
-    let spread = Duration::from_millis(u64::try_from((api.config.random)() % 1_800_000).unwrap_or(0));
-    let asked = query.timeout_s.filter(|seconds| *seconds > 0).map(|seconds| seconds.min(LIFETIME_MAX_S));
+    let spread =
+        Duration::from_millis(u64::try_from((api.config.random)() % 1_800_000).unwrap_or(0));
+    let asked =
+        query.timeout_s.filter(|seconds| *seconds > 0).map(|seconds| seconds.min(LIFETIME_MAX_S));
     let lifetime = asked.map_or(LIFETIME_MIN + spread, Duration::from_secs);
     cursor.limit_disk_reads(Arc::new(api.tenants.current()));
     let mut watcher = Watcher {
@@ -166,7 +173,9 @@ fn open_cursor(
         namespace => namespace,
     };
     let (prefix, term) = match filter.required("metadata.name") {
-        Some(name) if !kind.namespaced() || !namespace.is_empty() => (kind.key(namespace, name), None),
+        Some(name) if !kind.namespaced() || !namespace.is_empty() => {
+            (kind.key(namespace, name), None)
+        }
         _ if namespace.is_empty() => (kind.key_prefix(), filter.indexed(kind)),
         _ => (kind.key(namespace, ""), filter.indexed(kind)),
     };
@@ -197,7 +206,9 @@ async fn start_position(
     let mut initial = Items::default();
     if with_state {
         let prefix = context.prefix();
-        let candidates = || api.pods_by_node.candidates(&snapshot, (context.kind, filter), prefix.as_bytes(), None);
+        let candidates = || {
+            api.pods_by_node.candidates(&snapshot, (context.kind, filter), prefix.as_bytes(), None)
+        };
         let room = api.tenants.current().empty(Stage::Data);
         initial = select(api, context, candidates, filter, usize::MAX, room).await?;
         if query.is_resumable {
@@ -218,7 +229,9 @@ fn media_type(encoding: Encoding) -> &'static str {
 /// An event about an object that is not stored.
 fn framed(encoding: Encoding, event: &str, object: &Value) -> Bytes {
     match encoding {
-        Encoding::Protobuf => protobuf::watch_frame(event, &protobuf::encode(object).unwrap_or_default()).into(),
+        Encoding::Protobuf => {
+            protobuf::watch_frame(event, &protobuf::encode(object).unwrap_or_default()).into()
+        }
         Encoding::Cbor => cbor::encode(&json!({"type": event, "object": object})).into(),
         _ => line(event, object.to_string().as_bytes()),
     }
@@ -257,7 +270,8 @@ impl Watcher {
                 return None;
             }
             self.initial = Default::default();
-            let bookmark_at = if self.bookmarks { self.next_bookmark.min(self.end) } else { self.end };
+            let bookmark_at =
+                if self.bookmarks { self.next_bookmark.min(self.end) } else { self.end };
             // A watch that waits for events does not lag, however long none is for it.
             self.open_watch.reached(u64::MAX);
             tokio::select! {
@@ -294,7 +308,8 @@ impl Watcher {
             Err(error) => {
                 // A member that stops, or has no quorum, ends its watches without an error: clients resume on another member.
                 if let WatchError::Compacted { .. } = &error {
-                    self.pending.push_back(Pending::Error(Box::new(Status::from_watch_error(&error))));
+                    self.pending
+                        .push_back(Pending::Error(Box::new(Status::from_watch_error(&error))));
                 }
                 self.done = true;
             }
@@ -329,7 +344,10 @@ impl Watcher {
             (true, false) if event.deleted => self.write("DELETED", &event.entry),
             (true, false) => {
                 // The old object is sent, with the revision at which it stopped to match.
-                let left = event.previous.as_ref().map(|previous| previous.deleted_at(event.entry.revision_key()));
+                let left = event
+                    .previous
+                    .as_ref()
+                    .map(|previous| previous.deleted_at(event.entry.revision_key()));
                 if let Some(left) = left {
                     self.pending.push_back(Pending::Stored("DELETED", Arc::new(left)));
                 }
@@ -353,7 +371,9 @@ impl Watcher {
         };
         Some(match next {
             Pending::Stored(event, entry) => self.encode(event, &entry),
-            Pending::Bookmark { revision, ends_initial_events } => self.encode_bookmark(revision, ends_initial_events),
+            Pending::Bookmark { revision, ends_initial_events } => {
+                self.encode_bookmark(revision, ends_initial_events)
+            }
             Pending::Error(status) => framed(self.format.encoding, "ERROR", &status.to_json()),
         })
     }
@@ -361,7 +381,9 @@ impl Watcher {
     fn encode(&mut self, event: &str, entry: &Arc<Entry>) -> Bytes {
         self.open_watch.count_event();
         match (self.format.form, self.format.encoding) {
-            (Form::Plain, Encoding::Protobuf) => protobuf::watch_frame(event, &enveloped(self.kind, entry)).into(),
+            (Form::Plain, Encoding::Protobuf) => {
+                protobuf::watch_frame(event, &enveloped(self.kind, entry)).into()
+            }
             (Form::Plain, Encoding::Cbor) => {
                 framed(Encoding::Cbor, event, &decode(self.kind, entry).unwrap_or_default())
             }
@@ -386,7 +408,8 @@ impl Watcher {
     }
 
     fn encode_bookmark(&mut self, revision: u64, ends_initial_events: bool) -> Bytes {
-        let mut metadata = json!({"resourceVersion": revision.to_string(), "creationTimestamp": null});
+        let mut metadata =
+            json!({"resourceVersion": revision.to_string(), "creationTimestamp": null});
         if ends_initial_events {
             metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
         }

@@ -55,13 +55,17 @@ pub(crate) async fn serve(
     // axum checks the handshake, but its socket cannot send fragments.
     let checked = WebSocketUpgrade::from_request_parts(&mut parts.clone(), &()).await;
     drop(checked.map_err(|refused| Status::bad_request(refused.to_string()))?);
-    let accept = derive_accept_key(parts.headers.get(header::SEC_WEBSOCKET_KEY).map_or(&[], |key| key.as_bytes()));
+    let accept = derive_accept_key(
+        parts.headers.get(header::SEC_WEBSOCKET_KEY).map_or(&[], |key| key.as_bytes()),
+    );
 
     let events = match begin(&api, &context, name, query, format).await? {
         WatchStart::Refused(event) => Body::from(event),
-        WatchStart::Watcher(watcher) => Body::from_stream(stream::unfold(watcher, |mut watcher| async move {
-            Some((Ok::<_, Infallible>(watcher.next_event().await?), watcher))
-        })),
+        WatchStart::Watcher(watcher) => {
+            Body::from_stream(stream::unfold(watcher, |mut watcher| async move {
+                Some((Ok::<_, Infallible>(watcher.next_event().await?), watcher))
+            }))
+        }
     };
     let account = api.tenants.current();
     let events = Delivery::paced(events, account.empty(Stage::Work)).unsplit();
@@ -77,7 +81,8 @@ pub(crate) async fn serve(
             .read_buffer_size(MESSAGE_BYTES_MAX)
             .max_message_size(limit)
             .max_frame_size(limit);
-        let socket = Socket::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await;
+        let socket =
+            Socket::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await;
         let watch = pin!(async {
             tokio::select! {
                 _ = run(socket, events, format.encoding) => {}
@@ -87,8 +92,11 @@ pub(crate) async fn serve(
         });
         drop(contain_future(Part::Request, watch).await);
     });
-    let headers =
-        [(header::CONNECTION, "upgrade"), (header::UPGRADE, "websocket"), (header::SEC_WEBSOCKET_ACCEPT, &accept)];
+    let headers = [
+        (header::CONNECTION, "upgrade"),
+        (header::UPGRADE, "websocket"),
+        (header::SEC_WEBSOCKET_ACCEPT, &accept),
+    ];
     Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
 }
 
@@ -117,7 +125,8 @@ async fn send_event(socket: &mut Socket, event: bytes::Bytes, encoding: Encoding
     };
     while !rest.is_empty() {
         let fragment = rest.split_to(rest.len().min(FRAGMENT_BYTES));
-        send(socket, Message::Frame(Frame::message(fragment, OpCode::Data(kind), rest.is_empty()))).await?;
+        send(socket, Message::Frame(Frame::message(fragment, OpCode::Data(kind), rest.is_empty())))
+            .await?;
         kind = Data::Continue;
     }
     Some(())

@@ -11,14 +11,25 @@ use crate::{Identity, Status};
 pub(super) fn attributes(key: KeyParts<'_>, is_named: bool) -> Attributes<'_> {
     let KeyParts { group, plural, namespace, name } = key;
     // A namespace lies in itself, as in other requests.
-    let namespace = if (group, plural) == (NAMESPACE.group, NAMESPACE.plural) { name } else { namespace };
-    Attributes { group, plural, namespace, name: if is_named { name } else { "" }, ..Attributes::default() }
+    let namespace =
+        if (group, plural) == (NAMESPACE.group, NAMESPACE.plural) { name } else { namespace };
+    Attributes {
+        group,
+        plural,
+        namespace,
+        name: if is_named { name } else { "" },
+        ..Attributes::default()
+    }
 }
 
 impl Table<'_> {
     /// The first revision at which a user may see these objects. Rights in a namespace begin with its creation: an earlier one
     /// of the same name was somebody else's.
-    pub(super) async fn first_visible(&self, identity: &Identity, of: Attributes<'_>) -> Result<Revision, Status> {
+    pub(super) async fn first_visible(
+        &self,
+        identity: &Identity,
+        of: Attributes<'_>,
+    ) -> Result<Revision, Status> {
         let cluster_wide = self.check_read(identity, Attributes { namespace: "", ..of }).await;
         if cluster_wide.is_ok() || of.namespace.is_empty() {
             return cluster_wide.map(|()| 0);
@@ -37,15 +48,25 @@ impl Table<'_> {
         self.check(identity, "list", of).await
     }
 
-    pub(super) async fn check(&self, identity: &Identity, verb: &str, of: Attributes<'_>) -> Result<(), Status> {
+    pub(super) async fn check(
+        &self,
+        identity: &Identity,
+        verb: &str,
+        of: Attributes<'_>,
+    ) -> Result<(), Status> {
         let asked = Attributes { verb, ..of };
         let decision = Box::pin(chain::authorize(self.api, identity, asked, self.deadline)).await;
-        if decision.allowed { Ok(()) } else { Err(authorization::forbidden(identity, asked, &decision.reason)) }
+        if decision.allowed {
+            Ok(())
+        } else {
+            Err(authorization::forbidden(identity, asked, &decision.reason))
+        }
     }
 }
 
 /// The refusal of a moment at which the present namespace did not exist.
 pub(super) fn earlier_namespace(identity: &Identity, of: Attributes<'_>) -> Status {
-    let reason = "reading the history of a deleted namespace requires permission at the cluster scope";
+    let reason =
+        "reading the history of a deleted namespace requires permission at the cluster scope";
     authorization::forbidden(identity, Attributes { verb: "history", namespace: "", ..of }, reason)
 }

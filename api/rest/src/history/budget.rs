@@ -65,7 +65,8 @@ impl Usage {
         }
         if self.by_object.len() > OBJECTS_MAX {
             let mut objects: Vec<_> = self.by_object.drain().collect();
-            objects.select_nth_unstable_by_key(OBJECTS_MAX / 2, |(_, object)| Reverse(object.bytes));
+            objects
+                .select_nth_unstable_by_key(OBJECTS_MAX / 2, |(_, object)| Reverse(object.bytes));
             self.by_object.extend(objects.into_iter().take(OBJECTS_MAX / 2));
         }
     }
@@ -79,18 +80,26 @@ impl Usage {
 
         let mut by_user: BTreeMap<String, HashMap<Bytes, u64>> = BTreeMap::new();
         for (key, object) in &objects {
-            *by_user.entry(object.user.clone()).or_default().entry(namespace(key)).or_default() += object.bytes;
+            *by_user.entry(object.user.clone()).or_default().entry(namespace(key)).or_default() +=
+                object.bytes;
         }
-        let mut users: Vec<_> =
-            by_user.into_iter().map(|(user, held)| (held.values().sum::<u64>(), user, held)).collect();
+        let mut users: Vec<_> = by_user
+            .into_iter()
+            .map(|(user, held)| (held.values().sum::<u64>(), user, held))
+            .collect();
         users.sort_by_key(|(bytes, ..)| Reverse(*bytes));
         for (bytes, user, held) in users.into_iter().take_while(|(bytes, ..)| *bytes > share) {
-            let cap = fair_cap(&held, bytes.saturating_sub(self.total.saturating_sub(goal)).max(share));
+            let cap =
+                fair_cap(&held, bytes.saturating_sub(self.total.saturating_sub(goal)).max(share));
             self.cut(objects.iter_mut().filter(|(_, object)| object.user == user), held, cap);
         }
 
         self.cut(objects.iter_mut(), self.by_namespace.clone(), fair_cap(&self.by_namespace, goal));
-        objects.into_iter().map(|(key, object)| (key, object.cut_bytes)).filter(|(_, bytes)| *bytes > 0).collect()
+        objects
+            .into_iter()
+            .map(|(key, object)| (key, object.cut_bytes))
+            .filter(|(_, bytes)| *bytes > 0)
+            .collect()
     }
 
     /// Takes from these objects, in order, what their namespaces have in `held` above `cap`.
@@ -178,7 +187,10 @@ async fn purge(api: &Api, cuts: Vec<(Bytes, u64)>, kept_from: u64) -> Result<u64
         let dropped = oldest(api, Some(key.clone()), bytes + marker_bytes, kept_from).await?;
         freed += dropped.bytes.saturating_sub(marker_bytes);
         let batches = dropped.revisions.chunks(BATCH_ROWS);
-        purges.extend(batches.map(|batch| HistoryCommand::Purge { key: key.clone(), revisions: batch.to_vec() }));
+        purges.extend(
+            batches
+                .map(|batch| HistoryCommand::Purge { key: key.clone(), revisions: batch.to_vec() }),
+        );
     }
     // Together, because masters rewrite the history's files after each burst of purges.
     for batch in purges.chunks(PURGES_PER_ENTRY) {
@@ -188,7 +200,12 @@ async fn purge(api: &Api, cuts: Vec<(Bytes, u64)>, kept_from: u64) -> Result<u64
 }
 
 /// The oldest changes that have `wanted` bytes together, and that end before the offset `kept_from`.
-async fn oldest(api: &Api, key: Option<Bytes>, wanted: u64, kept_from: u64) -> Result<Oldest, Status> {
+async fn oldest(
+    api: &Api,
+    key: Option<Bytes>,
+    wanted: u64,
+    kept_from: u64,
+) -> Result<Oldest, Status> {
     let is_object = key.is_some();
     fold(api, key, move |oldest: &mut Oldest, change, bytes| {
         if oldest.bytes >= wanted || change.bytes_before + bytes > kept_from {
@@ -221,7 +238,9 @@ async fn fold<T: Default + Send + 'static>(
             let scope = key.as_deref().map_or(Scope::Cluster, Scope::Key);
             let mut read_bytes = 0;
             while read_bytes < BATCH_BYTES {
-                let Some(change) = reader.next_change(scope, after)? else { return Ok((state, None)) };
+                let Some(change) = reader.next_change(scope, after)? else {
+                    return Ok((state, None));
+                };
                 after = change.revision;
                 let bytes = size(&change, &reader.stored_change(after)?.1);
                 read_bytes += bytes;

@@ -54,7 +54,9 @@ pub(super) struct Selection {
 impl Selection {
     pub(super) fn parse(query: &str) -> Result<Self, Status> {
         let segment = |name: &str| match parameter(query, name).unwrap_or_default() {
-            value if value.contains('/') => Err(Status::bad_request(format!("{name} may not contain '/'"))),
+            value if value.contains('/') => {
+                Err(Status::bad_request(format!("{name} may not contain '/'")))
+            }
             value => Ok(value),
         };
         let (group, plural) = (segment("group")?, segment("resource")?);
@@ -63,7 +65,9 @@ impl Selection {
         let key = match registry::by_plural(&group, &plural) {
             _ if name.is_empty() => None,
             _ if plural.is_empty() => {
-                return Err(Status::bad_request("the parameter name requires the parameter resource"));
+                return Err(Status::bad_request(
+                    "the parameter name requires the parameter resource",
+                ));
             }
             Some(kind) if kind.namespaced() && namespace.is_empty() => {
                 return Err(Status::bad_request(format!(
@@ -92,35 +96,49 @@ impl Selection {
     fn parts(&self) -> Option<KeyParts<'_>> {
         match &self.key {
             Some(key) => KeyParts::of(key.as_bytes()),
-            None => KeyParts::of(self.prefix.as_bytes()).map(|parts| match (parts.group, parts.plural) {
-                ("", "namespaces") => KeyParts { name: &self.namespace, ..parts },
-                _ => KeyParts { namespace: &self.namespace, ..parts },
+            None => KeyParts::of(self.prefix.as_bytes()).map(|parts| {
+                match (parts.group, parts.plural) {
+                    ("", "namespaces") => KeyParts { name: &self.namespace, ..parts },
+                    _ => KeyParts { namespace: &self.namespace, ..parts },
+                }
             }),
         }
     }
 
     /// Whether a request can only find one object of this key's resource.
     fn is_named(&self, key: KeyParts<'_>) -> bool {
-        self.key.is_some() || (key.namespace.is_empty() && !self.namespace.is_empty() && !key.name.is_empty())
+        self.key.is_some()
+            || (key.namespace.is_empty() && !self.namespace.is_empty() && !key.name.is_empty())
     }
 
     /// The next changes in a range of revisions.
-    async fn read(self: &Arc<Self>, table: &Table<'_>, after: Revision, last: Revision) -> Result<Batch, Status> {
+    async fn read(
+        self: &Arc<Self>,
+        table: &Table<'_>,
+        after: Revision,
+        last: Revision,
+    ) -> Result<Batch, Status> {
         let mut ends = Vec::new();
         if let Some(key) = self.key.clone() {
-            let cuts =
-                table.read(move |reader| Ok(reader.cuts(key.as_bytes(), after, READERS * CUTS_PER_READER)?)).await?;
+            let cuts = table
+                .read(move |reader| {
+                    Ok(reader.cuts(key.as_bytes(), after, READERS * CUTS_PER_READER)?)
+                })
+                .await?;
             ends.extend(
-                cuts.chunks_exact(CUTS_PER_READER).map(|cuts| cuts[CUTS_PER_READER - 1]).filter(|end| *end < last),
+                cuts.chunks_exact(CUTS_PER_READER)
+                    .map(|cuts| cuts[CUTS_PER_READER - 1])
+                    .filter(|end| *end < last),
             );
         }
         if ends.len() < READERS {
             ends.push(last);
         }
-        let parts = [after].into_iter().chain(ends.clone()).zip(ends.clone()).map(|(after, end)| {
-            let selection = self.clone();
-            table.read(move |reader| selection.read_part(reader, after, end))
-        });
+        let parts =
+            [after].into_iter().chain(ends.clone()).zip(ends.clone()).map(|(after, end)| {
+                let selection = self.clone();
+                table.read(move |reader| selection.read_part(reader, after, end))
+            });
         let mut changes = Vec::new();
         for (found, more) in try_join_all(parts).await? {
             changes.extend(found);
@@ -131,16 +149,24 @@ impl Selection {
         Ok((changes, ends.pop().filter(|end| *end < last)))
     }
 
-    fn read_part(&self, reader: &mut HistoryReader<'_>, mut after: Revision, last: Revision) -> Result<Batch, Status> {
+    fn read_part(
+        &self,
+        reader: &mut HistoryReader<'_>,
+        mut after: Revision,
+        last: Revision,
+    ) -> Result<Batch, Status> {
         let mut changes = Vec::new();
         for _ in 0..BATCH_ROWS {
             let next = if after < last { reader.next_change(self.scope(), after)? } else { None };
-            let Some(change) = next.filter(|change| change.revision <= last) else { return Ok((changes, None)) };
+            let Some(change) = next.filter(|change| change.revision <= last) else {
+                return Ok((changes, None));
+            };
             after = change.revision;
             let is_by_user = self.user.as_ref().is_none_or(|user| *user == change.user);
             let is_marker = self.has_markers && change.operation == Operation::Purged;
             let is_selected = change.key.starts_with(self.prefix.as_bytes())
-                && (self.group.is_empty() || KeyParts::of(&change.key).is_some_and(|key| key.group == self.group));
+                && (self.group.is_empty()
+                    || KeyParts::of(&change.key).is_some_and(|key| key.group == self.group));
             if is_selected && (is_marker || is_by_user && reader.covers(&change)) {
                 changes.push(change);
             }
@@ -166,7 +192,8 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
     };
     let (since, until, resumed) = (moment("since")?, moment("until")?, number("continue")?);
     let limit = number("limit")?.filter(|limit| *limit > 0);
-    let limit = limit.map_or(LIMIT_DEFAULT, |limit| usize::try_from(limit).unwrap_or(LIMIT_MAX).min(LIMIT_MAX));
+    let limit = limit
+        .map_or(LIMIT_DEFAULT, |limit| usize::try_from(limit).unwrap_or(LIMIT_MAX).min(LIMIT_MAX));
     let has_objects = given("objects").is_some_and(|value| is_set(&value));
 
     let table = Table::current(api).await?;
@@ -180,12 +207,18 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
     let (first, last) = table.read(range).await?;
     let (mut next, mut items) = (Some(first.max(resumed.unwrap_or(0))), Items::default());
     let mut visible = HashMap::new();
-    allowance::reserve_work(if has_objects { 2 * BATCH_BYTES } else { limit * CHANGE_BYTES }).await?;
+    allowance::reserve_work(if has_objects { 2 * BATCH_BYTES } else { limit * CHANGE_BYTES })
+        .await?;
     for _ in 0..BATCHES_MAX {
-        let Some(after) = next.filter(|_| items.count < limit && items.json.len() < BATCH_BYTES) else { break };
-        let ((found, more), wanted) = (selection.read(&table, after, last).await?, limit - items.count);
+        let Some(after) = next.filter(|_| items.count < limit && items.json.len() < BATCH_BYTES)
+        else {
+            break;
+        };
+        let ((found, more), wanted) =
+            (selection.read(&table, after, last).await?, limit - items.count);
         // Only visible changes count towards the limit: otherwise `continue` would tell when a user changed hidden objects.
-        let mut shown = only_visible(&table, identity, &selection, found, wanted + 1, &mut visible).await;
+        let mut shown =
+            only_visible(&table, identity, &selection, found, wanted + 1, &mut visible).await;
         let more = shown.get(wanted).map(|change| change.revision - 1).or(more);
         shown.truncate(wanted);
         let keyring = api.config.keyring.clone();
@@ -197,8 +230,9 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
     }
     let coverage = table.read(|reader| Ok(reader.coverage().clone())).await?;
     let excluded = coverage.excluded.iter().filter_map(|prefix| KeyParts::of(prefix));
-    let excluded: Vec<String> =
-        excluded.map(|it| format!("{}.{}", it.plural, it.group).trim_end_matches('.').to_owned()).collect();
+    let excluded: Vec<String> = excluded
+        .map(|it| format!("{}.{}", it.plural, it.group).trim_end_matches('.').to_owned())
+        .collect();
     let rest = json!({
         "excluded": excluded,
         "continue": next.map(|after| after.to_string()).unwrap_or_default(),
@@ -206,7 +240,8 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
         "oldestRevision": coverage.floor.to_string(),
         "revision": table.live.revision().to_string(),
     });
-    let body = [&b"{\"items\":["[..], &items.json, b"],", &rest.to_string().as_bytes()[1..]].concat();
+    let body =
+        [&b"{\"items\":["[..], &items.json, b"],", &rest.to_string().as_bytes()[1..]].concat();
     Ok(response::json(StatusCode::OK, body, &[]))
 }
 
@@ -256,18 +291,22 @@ impl Items {
                 return Ok(Some(change.revision - 1));
             }
             // The floor may have risen since the change was read.
-            let is_marker = change.operation == Operation::Purged && change.revision > reader.coverage().floor;
+            let is_marker =
+                change.operation == Operation::Purged && change.revision > reader.coverage().floor;
             if !is_marker && !reader.covers(change) {
                 continue;
             }
             let Some(key) = KeyParts::of(&change.key) else { continue };
             // The live object has the uid too, if it is the same one. Whether a version can be decrypted, only that one tells.
             let live = reader.live().get(&change.key);
-            let same = live.filter(|live| !has_objects && !live.is_sealed() && live.create_revision <= change.revision);
-            let mut version = |is_wanted: bool, revision| match is_wanted && !is_marker && same.is_none() {
-                true => reader.version_at(&change.key, revision, keyring),
-                false => Ok(PastVersion::Absent),
-            };
+            let same = live.filter(|live| {
+                !has_objects && !live.is_sealed() && live.create_revision <= change.revision
+            });
+            let mut version =
+                |is_wanted: bool, revision| match is_wanted && !is_marker && same.is_none() {
+                    true => reader.version_at(&change.key, revision, keyring),
+                    false => Ok(PastVersion::Absent),
+                };
             let previous = version(change.previous.is_some(), change.revision - 1)?;
             let object = version(has_objects || change.previous.is_none(), change.revision)?;
             let versions = [("object", &object), ("previous", &previous)];

@@ -20,7 +20,9 @@ impl Moment {
         let time = || time::parse(text).map(|us| Self::Time(us.div_euclid(1000)));
         text.parse().ok().map(Self::Revision).or_else(time).ok_or_else(|| {
             let shown: String = text.chars().take(64).collect();
-            Status::bad_request(format!("{shown:?} is neither a time as in 2030-01-02T15:04:05Z nor a revision"))
+            Status::bad_request(format!(
+                "{shown:?} is neither a time as in 2030-01-02T15:04:05Z nor a revision"
+            ))
         })
     }
 

@@ -71,14 +71,19 @@ impl<'a> Past<'a> {
     }
 
     /// Refuses a user who may not see these objects at this revision.
-    pub(crate) async fn authorize(&self, identity: &Identity, of: Attributes<'_>) -> Result<(), Status> {
+    pub(crate) async fn authorize(
+        &self,
+        identity: &Identity,
+        of: Attributes<'_>,
+    ) -> Result<(), Status> {
         let first = self.table.first_visible(identity, of).await?;
         if self.revision >= first { Ok(()) } else { Err(earlier_namespace(identity, of)) }
     }
 
     /// The CustomResourceDefinitions whose names begin with `name`; the present ones if they have no history.
     pub(crate) async fn definitions(&self, name: &str) -> Result<Snapshot, Status> {
-        let (prefix, mut entries, mut after) = (CUSTOM_RESOURCE_DEFINITION.key("", name), Vec::new(), None);
+        let (prefix, mut entries, mut after) =
+            (CUSTOM_RESOURCE_DEFINITION.key("", name), Vec::new(), None);
         loop {
             let batch = self.batch(&prefix, after, BATCH_ROWS).await?;
             if batch.is_excluded {
@@ -92,9 +97,19 @@ impl<'a> Past<'a> {
         }
     }
 
-    pub(crate) async fn get(&self, context: &Context, name: &str, format: ResponseFormat) -> Result<Response, Status> {
-        let (key, revision, keyring) = (context.key(name), self.revision, self.table.api.config.keyring.clone());
-        let read = move |reader: &mut HistoryReader<'_>| match is_covered(reader, key.as_bytes(), revision)? {
+    pub(crate) async fn get(
+        &self,
+        context: &Context,
+        name: &str,
+        format: ResponseFormat,
+    ) -> Result<Response, Status> {
+        let (key, revision, keyring) =
+            (context.key(name), self.revision, self.table.api.config.keyring.clone());
+        let read = move |reader: &mut HistoryReader<'_>| match is_covered(
+            reader,
+            key.as_bytes(),
+            revision,
+        )? {
             true => Ok(reader.version_at(key.as_bytes(), revision, &*keyring)?),
             false => Ok(PastVersion::Absent),
         };
@@ -103,7 +118,9 @@ impl<'a> Past<'a> {
                 handlers::get::respond(self.table.api, context, &entry, format, self.now_us).await
             }
             PastVersion::Absent => Err(Status::not_found(context.kind, name)),
-            PastVersion::NotDecryptable => Err(Status::expired("this version is gone: its key is not in secrets.key")),
+            PastVersion::NotDecryptable => {
+                Err(Status::expired("this version is gone: its key is not in secrets.key"))
+            }
         }
     }
 
@@ -114,7 +131,11 @@ impl<'a> Past<'a> {
         format: ResponseFormat,
     ) -> Result<Response, Status> {
         let (kind, prefix) = (context.kind, context.prefix());
-        let filter = SelectionPredicate::parse(kind, query.label_selector.as_deref(), query.field_selector.as_deref())?;
+        let filter = SelectionPredicate::parse(
+            kind,
+            query.label_selector.as_deref(),
+            query.field_selector.as_deref(),
+        )?;
         if format.form == Form::Metadata {
             return Err(Status::no_such_form("PartialObjectMetadata", "a list", kind, "List"));
         }
@@ -133,17 +154,28 @@ impl<'a> Past<'a> {
                 if batch.entries.len() < read {
                     batch.next = batch.entries.last().map(|entry| entry.key_bytes());
                 }
-                Box::pin(custom::serve_all(self.table.api, version, batch.entries.iter_mut().collect())).await?;
+                Box::pin(custom::serve_all(
+                    self.table.api,
+                    version,
+                    batch.entries.iter_mut().collect(),
+                ))
+                .await?;
                 batch.read_bytes = batch.entries.iter().map(|entry| entry.value_len()).sum();
             }
             let read = batch.entries.len();
             batch.entries.retain(|entry| filter.selects(kind, entry));
-            kept_bytes += (batch.read_bytes / read.max(1) + size_of::<Arc<Entry>>()) * batch.entries.len();
+            kept_bytes +=
+                (batch.read_bytes / read.max(1) + size_of::<Arc<Entry>>()) * batch.entries.len();
             entries.extend(batch.entries);
-            warnings.extend(batch.is_excluded.then(|| format!("no history is kept of {}", kind.plural)));
+            warnings.extend(
+                batch.is_excluded.then(|| format!("no history is kept of {}", kind.plural)),
+            );
             purged += batch.purged;
             (after, unreadable) = (batch.next, unreadable + batch.unreadable);
-            if after.is_none() || entries.len() == limit || (query.limit > 0 && kept_bytes >= BATCH_BYTES) {
+            if after.is_none()
+                || entries.len() == limit
+                || (query.limit > 0 && kept_bytes >= BATCH_BYTES)
+            {
                 break;
             }
             if kept_bytes > account.request_bytes_max() {
@@ -153,23 +185,35 @@ impl<'a> Past<'a> {
         }
         room.resize(kept_bytes);
 
-        let fitting = query.page_bytes.map(|page| page.count(&account, entries.iter().map(|entry| entry.value_len())));
+        let fitting = query
+            .page_bytes
+            .map(|page| page.count(&account, entries.iter().map(|entry| entry.value_len())));
         if let Some(count) = fitting.filter(|count| *count < entries.len()) {
             entries.truncate(count);
             after = entries.last().map(|entry| entry.key_bytes());
         }
         if unreadable > 0 {
-            warnings.push(format!("{unreadable} objects are left out: their key is not in secrets.key"));
+            warnings.push(format!(
+                "{unreadable} objects are left out: their key is not in secrets.key"
+            ));
         }
         if purged > 0 {
             warnings.push(format!("{purged} objects may be missing: their history was purged"));
         }
         let mut metadata = api_json::json!({"resourceVersion": self.revision.to_string()});
         if let Some(after) = after {
-            metadata["continue"] = URL_SAFE_NO_PAD.encode([&self.revision.to_be_bytes()[..], &after].concat()).into();
+            metadata["continue"] =
+                URL_SAFE_NO_PAD.encode([&self.revision.to_be_bytes()[..], &after].concat()).into();
         }
-        let mut response =
-            list::respond(context, query, format, metadata, Items::served(entries, room), self.now_us).await?;
+        let mut response = list::respond(
+            context,
+            query,
+            format,
+            metadata,
+            Items::served(entries, room),
+            self.now_us,
+        )
+        .await?;
         warning::write(response.headers_mut(), &warnings);
         Ok(response)
     }
@@ -180,17 +224,32 @@ impl<'a> Past<'a> {
             // client-go answers this with a list.
             return Err(Status::unprocessable("sendInitialEvents is not supported for the past"));
         }
-        let of_nothing = self.table.api.store.watch(b"/registry/trireme/past/", self.table.live.revision());
+        let of_nothing =
+            self.table.api.store.watch(b"/registry/trireme/past/", self.table.live.revision());
         let mut cursor = of_nothing.map_err(|error| Status::from_watch_error(&error))?;
-        let limit = query.timeout_s.filter(|s| *s > 0).map_or(WATCH_LIMIT, |s| Duration::from_secs(s).min(WATCH_LIMIT));
+        let limit = query
+            .timeout_s
+            .filter(|s| *s > 0)
+            .map_or(WATCH_LIMIT, |s| Duration::from_secs(s).min(WATCH_LIMIT));
         let end = tokio::time::timeout(limit, async move { while cursor.next(1).await.is_ok() {} });
-        let body = Body::from_stream(stream::pending::<Result<Bytes, Infallible>>().take_until(end));
+        let body =
+            Body::from_stream(stream::pending::<Result<Bytes, Infallible>>().take_until(end));
         Ok(typed(StatusCode::OK, format.encoding.media_type(), body, &[]))
     }
 
-    async fn batch(&self, prefix: &str, after: Option<Bytes>, wanted: usize) -> Result<Batch, Status> {
-        let (prefix, revision, keyring) = (prefix.to_owned(), self.revision, self.table.api.config.keyring.clone());
-        self.table.read(move |reader| read_batch(reader, &*keyring, prefix.as_bytes(), after, (revision, wanted))).await
+    async fn batch(
+        &self,
+        prefix: &str,
+        after: Option<Bytes>,
+        wanted: usize,
+    ) -> Result<Batch, Status> {
+        let (prefix, revision, keyring) =
+            (prefix.to_owned(), self.revision, self.table.api.config.keyring.clone());
+        self.table
+            .read(move |reader| {
+                read_batch(reader, &*keyring, prefix.as_bytes(), after, (revision, wanted))
+            })
+            .await
     }
 }
 
@@ -223,7 +282,8 @@ fn read_batch(
             PastVersion::NotDecryptable => batch.unreadable += 1,
             PastVersion::Absent => {
                 let next = reader.next_change(Scope::Key(&key), revision)?;
-                batch.purged += usize::from(next.is_some_and(|change| change.operation == Operation::Purged));
+                batch.purged +=
+                    usize::from(next.is_some_and(|change| change.operation == Operation::Purged));
             }
         }
         batch.next = Some(key);
@@ -235,10 +295,12 @@ fn read_batch(
 fn resolve(reader: &mut HistoryReader<'_>, moment: Moment) -> Result<Revision, Status> {
     let (coverage, current) = (reader.coverage(), reader.live().revision());
     match moment {
-        Moment::Revision(revision) if revision > current => {
-            Err(Status::bad_request(format!("revision {revision} is in the future: the cluster is at {current}")))
+        Moment::Revision(revision) if revision > current => Err(Status::bad_request(format!(
+            "revision {revision} is in the future: the cluster is at {current}"
+        ))),
+        Moment::Revision(revision) if revision < coverage.floor => {
+            Err(too_old(reader, coverage.floor))
         }
-        Moment::Revision(revision) if revision < coverage.floor => Err(too_old(reader, coverage.floor)),
         Moment::Time(ms) if coverage.floor_time_ms.is_none_or(|floor| ms < floor) => {
             Err(too_old(reader, coverage.floor))
         }

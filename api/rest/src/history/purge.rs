@@ -16,15 +16,21 @@ use crate::{Api, Identity, Status, response};
 
 pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result<Response, Status> {
     let key = Bytes::from(Selection::parse(query)?.key.unwrap_or_default());
-    let parts = KeyParts::of(&key).ok_or_else(|| Status::bad_request("a purge needs resource and name"))?;
+    let parts =
+        KeyParts::of(&key).ok_or_else(|| Status::bad_request("a purge needs resource and name"))?;
     // A client that sends one of these expects that less is dropped.
-    if let Some(name) = ["since", "until", "user", "dryRun"].into_iter().find(|name| parameter(query, name).is_some()) {
+    if let Some(name) = ["since", "until", "user", "dryRun"]
+        .into_iter()
+        .find(|name| parameter(query, name).is_some())
+    {
         return Err(Status::bad_request(format!("a purge does not take {name}")));
     }
     let table = Table::current(api).await?;
     // Rights in a namespace are not enough: its administrators must not be able to remove their own traces.
     for verb in ["history", "purge"] {
-        table.check(identity, verb, Attributes { namespace: "", ..attributes(parts, true) }).await?;
+        table
+            .check(identity, verb, Attributes { namespace: "", ..attributes(parts, true) })
+            .await?;
     }
     let mut purged = 0;
     loop {

@@ -33,12 +33,20 @@ impl<'a> Table<'a> {
     pub(super) async fn current(api: &'a Api) -> Result<Self, Status> {
         let deadline = Instant::now() + api.config.request_timeout;
         let live = api.store.read(ReadLevel::Linearizable, deadline).await;
-        Ok(Self { api, live: live.map_err(|error| Status::from_read_error(&error, None))?, deadline })
+        Ok(Self {
+            api,
+            live: live.map_err(|error| Status::from_read_error(&error, None))?,
+            deadline,
+        })
     }
 
     /// With the writes that this master has applied.
     pub(super) fn local(api: &'a Api) -> Self {
-        Self { api, live: api.store.snapshot(), deadline: Instant::now() + api.config.request_timeout }
+        Self {
+            api,
+            live: api.store.snapshot(),
+            deadline: Instant::now() + api.config.request_timeout,
+        }
     }
 
     /// Commits commands, provided that every master can read them.
@@ -46,7 +54,10 @@ impl<'a> Table<'a> {
         if !(self.api.config.all_keep_history)() {
             return Err(Status::unavailable("not all masters are known to be at feature level 7"));
         }
-        let proposed = self.api.store.propose(commands.into_iter().map(Command::History).collect(), self.deadline);
+        let proposed = self
+            .api
+            .store
+            .propose(commands.into_iter().map(Command::History).collect(), self.deadline);
         proposed.await.map(drop).map_err(|error| Status::from_propose_error(&error))
     }
 
@@ -66,22 +77,29 @@ impl<'a> Table<'a> {
         if Instant::now() >= self.deadline {
             return Err(Status::timeout("reading the history timed out; narrow the query"));
         }
-        let (table, live) = (self.api.store.history_table().ok_or_else(not_kept)?, self.live.clone());
+        let (table, live) =
+            (self.api.store.history_table().ok_or_else(not_kept)?, self.live.clone());
         let read = move || {
             let (mut work, mut result) = (Some(work), Err(not_kept()));
             table.read(&mut |rows| {
                 if let Some(work) = work.take() {
-                    result = HistoryReader::new(rows, &live).map_err(Status::from).and_then(|mut at| work(&mut at));
+                    result = HistoryReader::new(rows, &live)
+                        .map_err(Status::from)
+                        .and_then(|mut at| work(&mut at));
                 }
             });
             result
         };
-        tokio::task::spawn_blocking(move || contain(Part::Request, read)?).await.map_err(Status::internal)?
+        tokio::task::spawn_blocking(move || contain(Part::Request, read)?)
+            .await
+            .map_err(Status::internal)?
     }
 }
 
 fn not_kept() -> Status {
-    Status::unavailable("no history is kept: it is turned off, or not all masters are at feature level 7 yet")
+    Status::unavailable(
+        "no history is kept: it is turned off, or not all masters are at feature level 7 yet",
+    )
 }
 
 /// The prefix of the keys of a resource. Its kind need not be defined any longer.
@@ -104,7 +122,8 @@ pub(super) struct KeyParts<'k> {
 
 impl<'k> KeyParts<'k> {
     pub(super) fn of(key: &'k [u8]) -> Option<Self> {
-        let (group, rest) = str::from_utf8(key).ok()?.strip_prefix("/registry/")?.split_once('/')?;
+        let (group, rest) =
+            str::from_utf8(key).ok()?.strip_prefix("/registry/")?.split_once('/')?;
         let (plural, rest) = rest.split_once('/')?;
         let (namespace, name) = rest.split_once('/').unwrap_or(("", rest));
         Some(Self { group: if group == "core" { "" } else { group }, plural, namespace, name })

@@ -44,7 +44,8 @@ impl Api {
                     continue;
                 }
                 pause = POLL_EVERY;
-                let elected = async { status.wait_for(|status| status.leads != leads).await.is_ok() };
+                let elected =
+                    async { status.wait_for(|status| status.leads != leads).await.is_ok() };
                 if tokio::time::timeout(ROUND_EVERY, elected).await == Ok(false) {
                     return;
                 }
@@ -62,7 +63,11 @@ impl Api {
 
     /// `freed_bytes` is how much of all that was ever recorded was gone when this master last measured the history.
     async fn history_round(&self, leads: bool, freed_bytes: &mut u64) -> Result<(), Status> {
-        let table = Table { api: self, live: self.store.snapshot(), deadline: Instant::now() + ROUND_EVERY };
+        let table = Table {
+            api: self,
+            live: self.store.snapshot(),
+            deadline: Instant::now() + ROUND_EVERY,
+        };
         let (options, now_ms) = (self.config.history.clone(), self.now_us() / 1000);
         if !(self.config.all_keep_history)() {
             // A cluster that has gone back to a lower level still records changes, and has no command that drops them.
@@ -75,7 +80,8 @@ impl Api {
             }
             return self.measure_history(0).await.map(drop);
         }
-        let command = table.read_any(move |reader| due(reader, leads.then_some(&options), now_ms)).await?;
+        let command =
+            table.read_any(move |reader| due(reader, leads.then_some(&options), now_ms)).await?;
         if let Some(command) = command.filter(|_| (self.config.all_keep_history)()) {
             table.propose(vec![command]).await?;
         }
@@ -95,14 +101,23 @@ impl Api {
         let now_ms = self.now_us() / 1000;
         let measure = move |reader: &mut HistoryReader<'_>| {
             let written = reader.progress().bytes;
-            let mut first = if reader.is_whole() { reader.next_change(Scope::Cluster, 0)? } else { None };
+            let mut first =
+                if reader.is_whole() { reader.next_change(Scope::Cluster, 0)? } else { None };
             while let Some(marker) = first.take_if(|change| change.operation == Operation::Purged) {
                 first = reader.next_change(Scope::Cluster, marker.revision)?;
             }
-            let size = first.map_or(0, |first| written.saturating_sub(first.bytes_before.max(freed_bytes)));
-            let age_ms = reader.coverage().floor_time_ms.map_or(0, |floor_ms| now_ms.saturating_sub(floor_ms));
+            let size = first
+                .map_or(0, |first| written.saturating_sub(first.bytes_before.max(freed_bytes)));
+            let age_ms = reader
+                .coverage()
+                .floor_time_ms
+                .map_or(0, |floor_ms| now_ms.saturating_sub(floor_ms));
             metrics.history.size_bytes.set(size.min(budget));
-            metrics.history.budget_bytes.set(if reader.coverage().is_on { budget.min(GAUGE_MAX) } else { 0 });
+            metrics.history.budget_bytes.set(if reader.coverage().is_on {
+                budget.min(GAUGE_MAX)
+            } else {
+                0
+            });
             metrics.history.age_seconds.set(u64::try_from(age_ms / 1000).unwrap_or(0));
             Ok((size, written))
         };
@@ -119,7 +134,10 @@ fn due(
     let coverage = reader.coverage();
     // After an older build all masters drop what this one lacks. Its rows say so only from the next log entry on.
     if coverage.is_on && !reader.is_whole() {
-        return Ok(Some(HistoryCommand::Prune { through: reader.live().revision(), time_ms: now_ms }));
+        return Ok(Some(HistoryCommand::Prune {
+            through: reader.live().revision(),
+            time_ms: now_ms,
+        }));
     }
     if coverage.has_gap {
         let time_ms = coverage.floor_time_ms.unwrap_or(now_ms);
@@ -138,7 +156,8 @@ fn due(
         return Ok(Some(HistoryCommand::Keep { time_ms: now_ms, excluded }));
     }
     let expired = last_expired(reader, options.keep, u64::MAX, now_ms)?;
-    Ok(expired.map(|change| HistoryCommand::Prune { through: change.revision, time_ms: change.time_ms }))
+    Ok(expired
+        .map(|change| HistoryCommand::Prune { through: change.revision, time_ms: change.time_ms }))
 }
 
 fn last_expired(

@@ -22,9 +22,18 @@ impl Api {
         let identity = Identity::described_by(text(user, "username"), user);
         let (group, plural, namespace) = (address.group, address.plural, &address.namespace);
         for subresource in subresources {
-            let attributes =
-                Attributes { verb: "create", group, plural, subresource, namespace, ..Attributes::default() };
-            if authorization::chain::authorize(self, &identity, attributes, caller.deadline).await.allowed {
+            let attributes = Attributes {
+                verb: "create",
+                group,
+                plural,
+                subresource,
+                namespace,
+                ..Attributes::default()
+            };
+            if authorization::chain::authorize(self, &identity, attributes, caller.deadline)
+                .await
+                .allowed
+            {
                 return Ok(());
             }
         }

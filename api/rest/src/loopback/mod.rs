@@ -104,18 +104,36 @@ impl Api {
         Box::pin(async move {
             let context = self.context(caller, address)?;
             let name = &address.name;
-            let stored =
-                self.store.snapshot().get(context.key(name).as_bytes()).map(|entry| decoded_size::of_entry(entry));
-            let _work = self.tenants.current().reserve(Stage::Work, stored.unwrap_or(0), caller.deadline).await?;
+            let stored = self
+                .store
+                .snapshot()
+                .get(context.key(name).as_bytes())
+                .map(|entry| decoded_size::of_entry(entry));
+            let _work = self
+                .tenants
+                .current()
+                .reserve(Stage::Work, stored.unwrap_or(0), caller.deadline)
+                .await?;
             match verb {
                 Verb::Create(mut object) => {
-                    decode::shape(context.object_type(), &mut object, &[], FieldValidation::Ignore)?;
+                    decode::shape(
+                        context.object_type(),
+                        &mut object,
+                        &[],
+                        FieldValidation::Ignore,
+                    )?;
                     create::run(self, &context, object).await.map(|written| written.revision)
                 }
                 Verb::Update(mut object) => {
-                    decode::shape(context.object_type(), &mut object, &[], FieldValidation::Ignore)?;
+                    decode::shape(
+                        context.object_type(),
+                        &mut object,
+                        &[],
+                        FieldValidation::Ignore,
+                    )?;
                     let make = |_: &Value| Ok(object.clone());
-                    let change = Change { subresource: "", make: &make, tracked: false, is_patch: false };
+                    let change =
+                        Change { subresource: "", make: &make, tracked: false, is_patch: false };
                     update::run(self, &context, name, change).await.map(|written| written.revision)
                 }
                 Verb::Merge { subresource, mut patch, at } => {
@@ -124,9 +142,18 @@ impl Api {
                     }
                     let written = match subresource {
                         "scale" => {
-                            Box::pin(subresources::patch_scale(self, &context, name, Patch::Merge(patch))).await?
+                            Box::pin(subresources::patch_scale(
+                                self,
+                                &context,
+                                name,
+                                Patch::Merge(patch),
+                            ))
+                            .await?
                         }
-                        _ => patch::run(self, &context, name, subresource, &Patch::Merge(patch)).await?,
+                        _ => {
+                            patch::run(self, &context, name, subresource, &Patch::Merge(patch))
+                                .await?
+                        }
                     };
                     Ok(written.revision)
                 }
@@ -142,13 +169,17 @@ impl Api {
                     // The delete is applied on this member: its snapshots are without the object.
                     Ok(self.store.snapshot().revision())
                 }
-                Verb::Bind { uid, node } => subresources::bind(self, &context, name, &uid, &node).await,
+                Verb::Bind { uid, node } => {
+                    subresources::bind(self, &context, name, &uid, &node).await
+                }
                 Verb::Evict => {
                     subresources::evict(self, &context, name, &DeleteOptions::default()).await?;
                     Ok(self.store.snapshot().revision())
                 }
                 Verb::Finalize(finalizers) => {
-                    subresources::finalize(self, &context, name, finalizers).await.map(|written| written.revision)
+                    subresources::finalize(self, &context, name, finalizers)
+                        .await
+                        .map(|written| written.revision)
                 }
             }
         })
@@ -164,7 +195,11 @@ impl Api {
     /// # Errors
     /// As over HTTP.
     #[inline(never)] // Boxed, to be compiled in this crate alone.
-    pub fn report<'a>(&'a self, caller: &'a Caller, report: &'a EventReport) -> BoxFuture<'a, Result<(), Status>> {
+    pub fn report<'a>(
+        &'a self,
+        caller: &'a Caller,
+        report: &'a EventReport,
+    ) -> BoxFuture<'a, Result<(), Status>> {
         Box::pin(async move {
             let name = event_recorder::name(report);
             let namespace = event_recorder::namespace(report).to_owned();
@@ -174,7 +209,8 @@ impl Api {
             let make = |old: &Value| Ok(event_recorder::count_repeat(old, now_us));
             let exists = self.store.snapshot().get(context.key(&name).as_bytes()).is_some();
             if exists {
-                let change = Change { subresource: "", make: &make, tracked: false, is_patch: false };
+                let change =
+                    Change { subresource: "", make: &make, tracked: false, is_patch: false };
                 match update::run(self, &context, &name, change).await {
                     Err(status) if status.reason == StatusReason::NotFound => {}
                     other => return other.map(drop),
@@ -182,7 +218,8 @@ impl Api {
             }
             match create::run(self, &context, event_recorder::first(report, now_us)).await {
                 Err(status) if status.reason == StatusReason::AlreadyExists => {
-                    let change = Change { subresource: "", make: &make, tracked: false, is_patch: false };
+                    let change =
+                        Change { subresource: "", make: &make, tracked: false, is_patch: false };
                     update::run(self, &context, &name, change).await.map(drop)
                 }
                 other => other.map(drop),

@@ -10,7 +10,8 @@ use prometheus_client::registry::Registry;
 type Counters = Family<[(&'static str, &'static str); 1], Counter>;
 
 /// kube-apiserver's buckets for the remaining life of certificates.
-const EXPIRY_HOURS: [f64; 14] = [0.0, 0.5, 1.0, 2.0, 6.0, 12.0, 24.0, 48.0, 96.0, 168.0, 720.0, 2160.0, 4320.0, 8640.0];
+const EXPIRY_HOURS: [f64; 14] =
+    [0.0, 0.5, 1.0, 2.0, 6.0, 12.0, 24.0, 48.0, 96.0, 168.0, 720.0, 2160.0, 4320.0, 8640.0];
 
 /// A request extension: when the client's certificate expires, in seconds since 1970.
 #[derive(Clone, Copy)]
@@ -31,10 +32,10 @@ pub(crate) struct AccessMetrics {
 impl Default for AccessMetrics {
     fn default() -> Self {
         let [authentications, authorizations, audit_errors] = <[Counters; 3]>::default();
-        let authenticated =
-            ["failure", "success"].map(|result| authentications.get_or_create_owned(&[("result", result)]));
-        let authorized =
-            ["no-opinion", "allowed"].map(|result| authorizations.get_or_create_owned(&[("result", result)]));
+        let authenticated = ["failure", "success"]
+            .map(|result| authentications.get_or_create_owned(&[("result", result)]));
+        let authorized = ["no-opinion", "allowed"]
+            .map(|result| authorizations.get_or_create_owned(&[("result", result)]));
         Self {
             authentications,
             authorizations,
@@ -49,10 +50,22 @@ impl Default for AccessMetrics {
 
 impl AccessMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
-        registry.register("authentication_attempts", "Authentications by result", self.authentications.clone());
-        registry.register("authorization_attempts", "Authorizations by result", self.authorizations.clone());
+        registry.register(
+            "authentication_attempts",
+            "Authentications by result",
+            self.authentications.clone(),
+        );
+        registry.register(
+            "authorization_attempts",
+            "Authorizations by result",
+            self.authorizations.clone(),
+        );
         registry.register("apiserver_audit_event", "Audit events made", self.audit_events.clone());
-        registry.register("apiserver_audit_error", "Audit events that a backend lost", self.audit_errors.clone());
+        registry.register(
+            "apiserver_audit_error",
+            "Audit events that a backend lost",
+            self.audit_errors.clone(),
+        );
         registry.register(
             "apiserver_client_certificate_expiration_seconds",
             "Remaining life of the certificates that requests came with",

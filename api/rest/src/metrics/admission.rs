@@ -57,8 +57,12 @@ impl AdmissionMetrics {
 
     /// Removes the series of webhooks and bindings that no longer exist.
     pub(super) fn prune(&self, snapshot: &Snapshot) {
-        let prefixes = [MUTATING_WEBHOOK_CONFIGURATION.key_prefix(), VALIDATING_WEBHOOK_CONFIGURATION.key_prefix()];
-        let configurations = prefixes.iter().flat_map(|prefix| snapshot.range(prefix.as_bytes(), None));
+        let prefixes = [
+            MUTATING_WEBHOOK_CONFIGURATION.key_prefix(),
+            VALIDATING_WEBHOOK_CONFIGURATION.key_prefix(),
+        ];
+        let configurations =
+            prefixes.iter().flat_map(|prefix| snapshot.range(prefix.as_bytes(), None));
         let mut names = BTreeSet::<String>::new();
         for object in configurations.map(|entry| decoded(entry)) {
             // Both kinds name their webhooks in the same field.
@@ -67,12 +71,20 @@ impl AdmissionMetrics {
         }
         self.webhook_calls.retain(|labels| names.contains(value_of(labels, "name")));
         self.policy_checks.retain(|labels| {
-            let key = VALIDATING_ADMISSION_POLICY_BINDING.key("", value_of(labels, "policy_binding"));
+            let key =
+                VALIDATING_ADMISSION_POLICY_BINDING.key("", value_of(labels, "policy_binding"));
             snapshot.get(key.as_bytes()).is_some()
         });
     }
 
-    pub(crate) fn webhook_called(&self, name: &str, phase: &str, operation: &str, is_rejected: bool, took: Duration) {
+    pub(crate) fn webhook_called(
+        &self,
+        name: &str,
+        phase: &str,
+        operation: &str,
+        is_rejected: bool,
+        took: Duration,
+    ) {
         let labels = vec![
             ("name", name.into()),
             ("type", phase.into()),

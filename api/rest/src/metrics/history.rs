@@ -19,8 +19,16 @@ pub struct HistoryMetrics {
 impl HistoryMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
         for (name, help, gauge) in [
-            ("trireme_history_size_bytes", "Size of the history; an upper bound after purges", &self.size_bytes),
-            ("trireme_history_budget_bytes", "Size at which the history drops changes", &self.budget_bytes),
+            (
+                "trireme_history_size_bytes",
+                "Size of the history; an upper bound after purges",
+                &self.size_bytes,
+            ),
+            (
+                "trireme_history_budget_bytes",
+                "Size at which the history drops changes",
+                &self.budget_bytes,
+            ),
             ("trireme_history_age_seconds", "How far back the history reaches", &self.age_seconds),
         ] {
             registry.register(name, help, gauge.clone());

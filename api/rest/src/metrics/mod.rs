@@ -124,7 +124,11 @@ impl Metrics {
 
     /// Registers them. The store's revision is what the lag of watches is measured against.
     pub fn register(&self, registry: &mut Registry, store: Arc<dyn Store>) {
-        registry.register("apiserver_request", "Requests by verb, resource and HTTP status", self.requests.family());
+        registry.register(
+            "apiserver_request",
+            "Requests by verb, resource and HTTP status",
+            self.requests.family(),
+        );
         registry.register(
             "apiserver_request_terminations",
             "Requests that timed out or were shed",
@@ -155,9 +159,13 @@ impl Metrics {
             registry.register_collector(Box::new(stage::StageCollector));
             self.admission.register(registry);
             self.history.register(registry);
-            registry.register_collector(Box::new(StateCollector { store: store.clone(), flow_control }));
+            registry.register_collector(Box::new(StateCollector {
+                store: store.clone(),
+                flow_control,
+            }));
         }
-        registry.register_collector(Box::new(WatchCollector { watches: self.watches.clone(), store }));
+        registry
+            .register_collector(Box::new(WatchCollector { watches: self.watches.clone(), store }));
     }
 
     /// Removes the series of deleted custom resources, webhooks and policy bindings, for as long as the store lives.
@@ -175,7 +183,11 @@ impl Metrics {
         // The group of a custom resource has a dot.
         let exists = |group: &str, plural: &str| {
             !group.contains('.')
-                || snapshot.get(CUSTOM_RESOURCE_DEFINITION.key("", &format!("{plural}.{group}")).as_bytes()).is_some()
+                || snapshot
+                    .get(
+                        CUSTOM_RESOURCE_DEFINITION.key("", &format!("{plural}.{group}")).as_bytes(),
+                    )
+                    .is_some()
                 || api_kinds::registry::by_plural(group, plural).is_some()
         };
         for counters in [&self.requests, &self.terminations] {
@@ -217,7 +229,8 @@ impl Metrics {
         custom_kind: CustomKind<'_>,
     ) -> InFlightRequest<'_> {
         let labels = request_labels(method, path, query, custom_kind);
-        let request_kind = if matches!(labels.verb, "GET" | "LIST" | "WATCH") { "readOnly" } else { "mutating" };
+        let request_kind =
+            if matches!(labels.verb, "GET" | "LIST" | "WATCH") { "readOnly" } else { "mutating" };
         let in_flight = self.in_flight.get_or_create_owned(&InFlightLabels { request_kind });
         in_flight.inc();
         InFlightRequest { metrics: self, labels, in_flight, begun: Instant::now() }
@@ -265,15 +278,28 @@ impl Drop for InFlightRequest<'_> {
 }
 
 /// Labels of a request. All values come from the kinds that are served, so that clients cannot create new time series.
-fn request_labels(method: &Method, path: &str, query: &str, custom_kind: CustomKind<'_>) -> RequestLabels {
+fn request_labels(
+    method: &Method,
+    path: &str,
+    query: &str,
+    custom_kind: CustomKind<'_>,
+) -> RequestLabels {
     let resource = Resource::parse(path);
     let kind = resource.and_then(|resource| resource.kind().or_else(|| custom_kind(&resource)));
     let (Some(resource), Some(kind)) = (resource, kind) else {
         let verb = plain_verb(method);
-        return RequestLabels { verb, group: "", version: "", resource: "", subresource: "", scope: "" };
+        return RequestLabels {
+            verb,
+            group: "",
+            version: "",
+            resource: "",
+            subresource: "",
+            scope: "",
+        };
     };
     let mut parameters = query.split('&').map(|part| part.split_once('=').unwrap_or((part, "")));
-    let watches = resource.watch || parameters.find(|(name, _)| *name == "watch").is_some_and(|(_, on)| is_set(on));
+    let watches = resource.watch
+        || parameters.find(|(name, _)| *name == "watch").is_some_and(|(_, on)| is_set(on));
     let verb = match *method {
         Method::GET | Method::HEAD if watches && resource.subresource.is_empty() => "WATCH",
         Method::GET | Method::HEAD if resource.name.is_empty() => "LIST",
@@ -290,7 +316,14 @@ fn request_labels(method: &Method, path: &str, query: &str, custom_kind: CustomK
         "" => "",
         asked => known.into_iter().find(|name| *name == asked).unwrap_or("unknown"),
     };
-    RequestLabels { verb, group: kind.group, version: kind.version, resource: kind.plural, subresource, scope }
+    RequestLabels {
+        verb,
+        group: kind.group,
+        version: kind.version,
+        resource: kind.plural,
+        subresource,
+        scope,
+    }
 }
 
 fn plain_verb(method: &Method) -> &'static str {
@@ -313,15 +346,31 @@ mod tests {
         let check = |method: Method, uri: &str, expected: [&str; 4]| {
             let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
             let asked = request_labels(&method, path, query, &|_| None);
-            assert_eq!([asked.verb, asked.resource, asked.subresource, asked.scope], expected, "{uri}");
+            assert_eq!(
+                [asked.verb, asked.resource, asked.subresource, asked.scope],
+                expected,
+                "{uri}"
+            );
         };
         check(Method::GET, "/api/v1/pods", ["LIST", "pods", "", "cluster"]);
         check(Method::GET, "/api/v1/pods?limit=5&watch=true", ["WATCH", "pods", "", "cluster"]);
         check(Method::GET, "/api/v1/namespaces/a/pods", ["LIST", "pods", "", "namespace"]);
         check(Method::GET, "/api/v1/namespaces/a/pods/p", ["GET", "pods", "", "resource"]);
-        check(Method::PATCH, "/api/v1/namespaces/a/pods/p/status", ["PATCH", "pods", "status", "resource"]);
-        check(Method::POST, "/api/v1/namespaces/a/pods/p/madeup", ["POST", "pods", "unknown", "resource"]);
-        check(Method::DELETE, "/api/v1/namespaces/a/pods", ["DELETECOLLECTION", "pods", "", "namespace"]);
+        check(
+            Method::PATCH,
+            "/api/v1/namespaces/a/pods/p/status",
+            ["PATCH", "pods", "status", "resource"],
+        );
+        check(
+            Method::POST,
+            "/api/v1/namespaces/a/pods/p/madeup",
+            ["POST", "pods", "unknown", "resource"],
+        );
+        check(
+            Method::DELETE,
+            "/api/v1/namespaces/a/pods",
+            ["DELETECOLLECTION", "pods", "", "namespace"],
+        );
         check(Method::GET, "/made/up", ["GET", "", "", ""]);
     }
 
@@ -331,7 +380,12 @@ mod tests {
             api_kinds::Kind { group: "example.com", plural: "widgets", ..api_kinds::Kind::BASE };
         let metrics = Metrics::default();
         let response = Response::new(axum::body::Body::empty());
-        let paths = ["/apis/example.com/v1/widgets", "/apis/coordination.k8s.io/v1/leases", "/api/v1/pods", "/version"];
+        let paths = [
+            "/apis/example.com/v1/widgets",
+            "/apis/coordination.k8s.io/v1/leases",
+            "/api/v1/pods",
+            "/version",
+        ];
         for path in paths {
             metrics.begin(&Method::GET, path, "", &|_| Some(&WIDGET)).end(&response);
         }
@@ -353,6 +407,9 @@ mod tests {
         metrics.begin(&Method::GET, path, "", &|_| None).end(&response);
         drop(metrics.begin(&Method::GET, path, "", &|_| None));
         assert_eq!((metrics.answered(), metrics.failed()), (2, 1));
-        assert_eq!(metrics.in_flight.get_or_create(&InFlightLabels { request_kind: "readOnly" }).get(), 0);
+        assert_eq!(
+            metrics.in_flight.get_or_create(&InFlightLabels { request_kind: "readOnly" }).get(),
+            0
+        );
     }
 }

@@ -52,7 +52,10 @@ impl Stage {
     }
 
     /// As [`Stage::run`]; the time in which the work waits does not count.
-    pub(crate) fn run_async<F: Future>(&self, mut work: Pin<&mut F>) -> impl Future<Output = F::Output> {
+    pub(crate) fn run_async<F: Future>(
+        &self,
+        mut work: Pin<&mut F>,
+    ) -> impl Future<Output = F::Output> {
         std::future::poll_fn(move |context| self.run(|| work.as_mut().poll(context)))
     }
 
@@ -62,7 +65,8 @@ impl Stage {
         (self.frame)(work);
         if let Some(begun) = begun {
             let estimate = begun.elapsed() * SAMPLE_EVERY;
-            self.nanoseconds.fetch_add(estimate.as_nanos().try_into().unwrap_or(0), Ordering::Relaxed);
+            self.nanoseconds
+                .fetch_add(estimate.as_nanos().try_into().unwrap_or(0), Ordering::Relaxed);
         }
     }
 }
@@ -74,9 +78,15 @@ pub(super) struct StageCollector;
 impl Collector for StageCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let help = "Processor time of creates by stage, estimated from samples";
-        let mut family = encoder.encode_descriptor("trireme_create_cpu_seconds", help, None, MetricType::Counter)?;
+        let mut family = encoder.encode_descriptor(
+            "trireme_create_cpu_seconds",
+            help,
+            None,
+            MetricType::Counter,
+        )?;
         for stage in STAGES {
-            let seconds = Duration::from_nanos(stage.nanoseconds.load(Ordering::Relaxed)).as_secs_f64();
+            let seconds =
+                Duration::from_nanos(stage.nanoseconds.load(Ordering::Relaxed)).as_secs_f64();
             ConstCounter::new(seconds).encode(family.encode_family(&[("stage", stage.name)])?)?;
         }
         Ok(())

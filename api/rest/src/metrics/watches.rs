@@ -48,7 +48,12 @@ pub(crate) struct OpenWatch {
 
 impl OpenWatches {
     /// Registers a watch that starts after a revision.
-    pub(crate) fn open(self: &Arc<Self>, group: &'static str, resource: &'static str, after: u64) -> OpenWatch {
+    pub(crate) fn open(
+        self: &Arc<Self>,
+        group: &'static str,
+        resource: &'static str,
+        after: u64,
+    ) -> OpenWatch {
         let mut resources = self.resources.lock();
         let of_resource = resources.entry((group, resource)).or_default();
         of_resource.opened += 1;
@@ -60,7 +65,9 @@ impl OpenWatches {
 
     /// Forgets the resources that neither exist nor have a watch.
     pub(super) fn retain(&self, exists: impl Fn(&str, &str) -> bool) {
-        self.resources.lock().retain(|(group, plural), watches| !watches.open.is_empty() || exists(group, plural));
+        self.resources
+            .lock()
+            .retain(|(group, plural), watches| !watches.open.is_empty() || exists(group, plural));
     }
 
     /// The number of open watches.
@@ -70,7 +77,12 @@ impl OpenWatches {
 
     /// Revisions between the newest and the last one that the slowest watch of any resource has reached.
     pub(crate) fn lag(&self, revision: u64) -> u64 {
-        self.resources.lock().values().map(|of_resource| of_resource.lag(revision)).max().unwrap_or(0)
+        self.resources
+            .lock()
+            .values()
+            .map(|of_resource| of_resource.lag(revision))
+            .max()
+            .unwrap_or(0)
     }
 }
 
@@ -114,18 +126,29 @@ impl Collector for WatchCollector {
             [("group", *group), ("resource", *resource)]
         };
         let help = "Watches that are open";
-        let mut open = encoder.encode_descriptor("apiserver_registered_watchers", help, None, MetricType::Gauge)?;
+        let mut open = encoder.encode_descriptor(
+            "apiserver_registered_watchers",
+            help,
+            None,
+            MetricType::Gauge,
+        )?;
         for (name, of_resource) in resources.iter() {
             let count = ConstGauge::new(of_resource.open.len() as u64);
             count.encode(open.encode_family(&labels(name))?)?;
         }
         let help = "Revisions that the slowest open watch of a resource has not been given yet";
-        let mut lag = encoder.encode_descriptor("trireme_watch_lag_revisions", help, None, MetricType::Gauge)?;
+        let mut lag = encoder.encode_descriptor(
+            "trireme_watch_lag_revisions",
+            help,
+            None,
+            MetricType::Gauge,
+        )?;
         for (name, of_resource) in resources.iter() {
             ConstGauge::new(of_resource.lag(revision)).encode(lag.encode_family(&labels(name))?)?;
         }
         let help = "Events given to watches";
-        let mut events = encoder.encode_descriptor("apiserver_watch_events", help, None, MetricType::Counter)?;
+        let mut events =
+            encoder.encode_descriptor("apiserver_watch_events", help, None, MetricType::Counter)?;
         for (name, of_resource) in resources.iter() {
             let count = ConstCounter::new(of_resource.events.load(Ordering::Relaxed));
             count.encode(events.encode_family(&labels(name))?)?;

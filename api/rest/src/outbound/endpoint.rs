@@ -14,7 +14,9 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 
 use super::service_resolver::{self, ServicePort};
 use crate::Api;
-use crate::dialer::{ClientCertificate, CredentialSource, Credentials, DialError, Peer, Proxy, Tls, Trust};
+use crate::dialer::{
+    ClientCertificate, CredentialSource, Credentials, DialError, Peer, Proxy, Tls, Trust,
+};
 
 /// The longest answer that is read into memory. The largest honest ones are converted lists and OpenAPI documents.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -85,7 +87,8 @@ impl Endpoint {
         let service = &config["service"];
         let mut endpoint = match (service["namespace"].as_str(), service["name"].as_str()) {
             (Some(namespace), Some(name)) => {
-                let location = Location::Service { namespace: namespace.to_owned(), name: name.to_owned() };
+                let location =
+                    Location::Service { namespace: namespace.to_owned(), name: name.to_owned() };
                 let port = service_resolver::port_number(&service["port"]).unwrap_or(443);
                 Self::new(location, port, service["path"].as_str().unwrap_or("/"))
             }
@@ -93,10 +96,12 @@ impl Endpoint {
         };
         if config["insecureSkipTLSVerify"].as_bool() == Some(true) {
             endpoint.trust = Trust::Unverified;
-        } else if let Some(bundle) = config["caBundle"].as_str().filter(|bundle| !bundle.is_empty()) {
+        } else if let Some(bundle) = config["caBundle"].as_str().filter(|bundle| !bundle.is_empty())
+        {
             let pem = STANDARD.decode(bundle.replace(['\r', '\n'], ""));
-            endpoint.trust =
-                Trust::Bundle(pem.map_err(|error| DialError::Configuration(format!("caBundle: {error}")))?.into());
+            endpoint.trust = Trust::Bundle(
+                pem.map_err(|error| DialError::Configuration(format!("caBundle: {error}")))?.into(),
+            );
         }
         Ok(endpoint.with_clean_path())
     }
@@ -167,13 +172,20 @@ impl Endpoint {
     }
 
     /// Posts JSON, and returns the body of a successful answer. As client-go, it asks again while the server names a `Retry-After`.
-    pub async fn post_json(&self, api: &Api, body: Vec<u8>, timeout: Duration) -> Result<Bytes, DialError> {
+    pub async fn post_json(
+        &self,
+        api: &Api,
+        body: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<Bytes, DialError> {
         let body = Bytes::from(body);
         let exchange = async {
             let mut retries = 0..RETRIES_MAX;
             loop {
-                let request = Request::post(&self.path).header(header::CONTENT_TYPE, "application/json");
-                let request = request.header(header::ACCEPT, "application/json").body(body.clone().into())?;
+                let request =
+                    Request::post(&self.path).header(header::CONTENT_TYPE, "application/json");
+                let request =
+                    request.header(header::ACCEPT, "application/json").body(body.clone().into())?;
                 let response = self.send(api, request).await?;
                 let Some((pause, _)) = retry_after(&response).zip(retries.next()) else {
                     return body_of(response).await;
@@ -187,13 +199,23 @@ impl Endpoint {
 
     /// Gets a document, and returns the body of a successful answer. Redirects are followed, within `https`. Each server is
     /// reached through the environment's proxy for it.
-    pub async fn get(&self, api: &Api, accept: &str, timeout: Duration) -> Result<Bytes, DialError> {
+    pub async fn get(
+        &self,
+        api: &Api,
+        accept: &str,
+        timeout: Duration,
+    ) -> Result<Bytes, DialError> {
         let exchange = async {
             let (mut endpoint, mut redirects) = (self.clone(), 0..REDIRECTS_MAX);
             loop {
-                endpoint.proxy =
-                    api.config.dialer.environment_proxy(&endpoint.to_string()).map(|url| Arc::new(Proxy(url)));
-                let request = Request::get(&endpoint.path).header(header::ACCEPT, accept).body(Body::empty())?;
+                endpoint.proxy = api
+                    .config
+                    .dialer
+                    .environment_proxy(&endpoint.to_string())
+                    .map(|url| Arc::new(Proxy(url)));
+                let request = Request::get(&endpoint.path)
+                    .header(header::ACCEPT, accept)
+                    .body(Body::empty())?;
                 let response = endpoint.send(api, request).await?;
                 let Some((next, _)) = endpoint.redirected(&response).zip(redirects.next()) else {
                     return body_of(response).await;
@@ -206,25 +228,42 @@ impl Endpoint {
 
     /// Where an answer redirects to. Another server is trusted by the same authorities, and is shown no credentials.
     fn redirected(&self, response: &Response<Body>) -> Option<Self> {
-        let location = response.headers().get(header::LOCATION).filter(|_| response.status().is_redirection())?;
+        let location = response
+            .headers()
+            .get(header::LOCATION)
+            .filter(|_| response.status().is_redirection())?;
         let location = location.to_str().ok()?;
         if location.starts_with("https://") || location.starts_with("//") {
-            let next = Self::from_url(&format!("https:{}", location.trim_start_matches("https:"))).ok()?;
+            let next =
+                Self::from_url(&format!("https:{}", location.trim_start_matches("https:"))).ok()?;
             return Some(next.with_trust(self.trust.clone()));
         }
         let (directory, _) = self.path.split('?').next()?.rsplit_once('/')?;
-        let path = if location.starts_with('/') { location.to_owned() } else { format!("{directory}/{location}") };
+        let path = if location.starts_with('/') {
+            location.to_owned()
+        } else {
+            format!("{directory}/{location}")
+        };
         (!location.starts_with("http://")).then(|| Self { path, ..self.clone() })
     }
 
     /// Sends a request for any path of this server, and returns the body of a successful answer.
-    pub(crate) async fn fetch(&self, api: &Api, request: Request<Body>, timeout: Duration) -> Result<Bytes, DialError> {
+    pub(crate) async fn fetch(
+        &self,
+        api: &Api,
+        request: Request<Body>,
+        timeout: Duration,
+    ) -> Result<Bytes, DialError> {
         let exchange = async { body_of(self.send(api, request).await?).await };
         tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(DialError::Timeout))
     }
 
     /// Sends a request for any path of this server. The answer streams, and the caller limits the time.
-    pub(crate) async fn send(&self, api: &Api, mut request: Request<Body>) -> Result<Response<Body>, DialError> {
+    pub(crate) async fn send(
+        &self,
+        api: &Api,
+        mut request: Request<Body>,
+    ) -> Result<Response<Body>, DialError> {
         let host = self.host();
         let server_name = host.trim_matches(['[', ']']).to_owned();
         let mut peer = match &self.location {
@@ -236,9 +275,13 @@ impl Endpoint {
                 tls: None,
                 proxy: self.proxy.clone(),
             },
-            Location::Service { namespace, name } => {
-                service_resolver::resolve(api, namespace, name, ServicePort::Number(self.port), &|_| true)?
-            }
+            Location::Service { namespace, name } => service_resolver::resolve(
+                api,
+                namespace,
+                name,
+                ServicePort::Number(self.port),
+                &|_| true,
+            )?,
         };
         let server_name = self.server_name.clone().unwrap_or(server_name);
         let Credentials { certificate, authorization } = match &self.credentials {
@@ -246,15 +289,21 @@ impl Endpoint {
             None => Credentials { certificate: self.certificate.clone(), authorization: None },
         };
         peer.tls = self.is_tls.then(|| Tls { server_name, trust: self.trust.clone(), certificate });
-        let authority = if self.is_tls && self.port == 443 { host } else { format!("{host}:{}", self.port) };
-        request.headers_mut().insert(header::HOST, HeaderValue::try_from(authority).map_err(http::Error::from)?);
+        let authority =
+            if self.is_tls && self.port == 443 { host } else { format!("{host}:{}", self.port) };
+        request
+            .headers_mut()
+            .insert(header::HOST, HeaderValue::try_from(authority).map_err(http::Error::from)?);
         if let Some(authorization) = authorization {
-            let mut authorization = HeaderValue::try_from(authorization).map_err(http::Error::from)?;
+            let mut authorization =
+                HeaderValue::try_from(authorization).map_err(http::Error::from)?;
             authorization.set_sensitive(true);
             request.headers_mut().insert(header::AUTHORIZATION, authorization);
         }
         let response = api.config.dialer.send(peer, request).await?;
-        if let Some(source) = self.credentials.as_ref().filter(|_| response.status() == StatusCode::UNAUTHORIZED) {
+        if let Some(source) =
+            self.credentials.as_ref().filter(|_| response.status() == StatusCode::UNAUTHORIZED)
+        {
             source.refused();
         }
         Ok(response)
@@ -271,7 +320,14 @@ impl Endpoint {
 /// The URL, as messages show it.
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}:{}{}", if self.is_tls { "https" } else { "http" }, self.host(), self.port, self.path)
+        write!(
+            f,
+            "{}://{}:{}{}",
+            if self.is_tls { "https" } else { "http" },
+            self.host(),
+            self.port,
+            self.path
+        )
     }
 }
 
@@ -283,7 +339,8 @@ impl From<http::Error> for DialError {
 
 /// The pause that a busy or failing server asks for.
 fn retry_after(response: &Response<Body>) -> Option<Duration> {
-    let may_pass = response.status() == StatusCode::TOO_MANY_REQUESTS || response.status().is_server_error();
+    let may_pass =
+        response.status() == StatusCode::TOO_MANY_REQUESTS || response.status().is_server_error();
     let seconds = response.headers().get(header::RETRY_AFTER).filter(|_| may_pass)?;
     seconds.to_str().ok()?.parse().ok().map(Duration::from_secs)
 }

@@ -25,11 +25,18 @@ const HOP_BY_HOP: [&str; 8] = [
 
 /// The policy of what tenants serve. It comes on the origin of the API and of `/ui`, where a browser holds credentials; without
 /// `allow-same-origin` it gets an origin of its own.
-pub(crate) const SANDBOX: &str = "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads";
+pub(crate) const SANDBOX: &str =
+    "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads";
 
 /// Headers by which an answer would change how browsers treat the whole origin.
-const ORIGIN_WIDE: [&str; 6] =
-    ["alt-svc", "clear-site-data", "nel", "report-to", "service-worker-allowed", "strict-transport-security"];
+const ORIGIN_WIDE: [&str; 6] = [
+    "alt-svc",
+    "clear-site-data",
+    "nel",
+    "report-to",
+    "service-worker-allowed",
+    "strict-transport-security",
+];
 
 /// A path with its query, if there is one.
 pub(crate) fn target(path: &str, query: &str) -> String {
@@ -38,13 +45,17 @@ pub(crate) fn target(path: &str, query: &str) -> String {
 
 /// The request for a path and query of another server, without the client's credentials.
 pub(crate) fn request(mut request: Request, target: &str) -> Result<Request, Status> {
-    *request.uri_mut() =
-        target.parse().map_err(|error| Status::bad_request(format!("the path cannot be forwarded: {error}")))?;
+    *request.uri_mut() = target
+        .parse()
+        .map_err(|error| Status::bad_request(format!("the path cannot be forwarded: {error}")))?;
     *request.version_mut() = Version::HTTP_11;
     let headers = request.headers_mut();
     remove_hop_by_hop(headers);
     remove(headers, |name| {
-        name == HOST || name == AUTHORIZATION || name.starts_with("x-remote-") || name.starts_with("impersonate-")
+        name == HOST
+            || name == AUTHORIZATION
+            || name.starts_with("x-remote-")
+            || name.starts_with("impersonate-")
     });
     Ok(request)
 }
@@ -54,8 +65,9 @@ pub(crate) async fn response(
     api: &Api,
     sent: impl Future<Output = Result<Response, DialError>>,
 ) -> Result<Response, DialError> {
-    let mut response =
-        tokio::time::timeout(api.config.request_timeout, sent).await.unwrap_or(Err(DialError::Timeout))?;
+    let mut response = tokio::time::timeout(api.config.request_timeout, sent)
+        .await
+        .unwrap_or(Err(DialError::Timeout))?;
     *response.version_mut() = Version::default();
     let headers = response.headers_mut();
     remove_hop_by_hop(headers);
@@ -68,13 +80,20 @@ pub(crate) async fn response(
 
 /// The answer to a client whose request did not arrive.
 pub(crate) fn unreachable(error: DialError) -> Status {
-    Status::new(503, StatusReason::ServiceUnavailable, format!("error trying to reach service: {error}"))
+    Status::new(
+        503,
+        StatusReason::ServiceUnavailable,
+        format!("error trying to reach service: {error}"),
+    )
 }
 
 /// An upgrade is passed on.
 fn remove_hop_by_hop(headers: &mut HeaderMap) {
-    let named =
-        headers.get_all(CONNECTION).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
+    let named = headers
+        .get_all(CONNECTION)
+        .iter()
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|value| value.split(','));
     let named: HashSet<String> = named.map(|name| name.trim().to_ascii_lowercase()).collect();
     remove(headers, |name| name != UPGRADE && (HOP_BY_HOP.contains(&name) || named.contains(name)));
     if headers.contains_key(UPGRADE) {
@@ -83,7 +102,9 @@ fn remove_hop_by_hop(headers: &mut HeaderMap) {
 }
 
 fn remove(headers: &mut HeaderMap, is_unwanted: impl Fn(&str) -> bool) {
-    for name in headers.keys().filter(|name| is_unwanted(name.as_str())).cloned().collect::<Vec<_>>() {
+    for name in
+        headers.keys().filter(|name| is_unwanted(name.as_str())).cloned().collect::<Vec<_>>()
+    {
         headers.remove(name);
     }
 }

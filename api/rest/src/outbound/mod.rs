@@ -8,7 +8,8 @@ pub(crate) mod forward;
 pub(crate) mod service_resolver;
 
 pub use crate::dialer::{
-    ClientCertificate, CredentialSource, Credentials, DialError, Dialer, InProcess, NoNetwork, Peer, Proxy, Tls, Trust,
+    ClientCertificate, CredentialSource, Credentials, DialError, Dialer, InProcess, NoNetwork,
+    Peer, Proxy, Tls, Trust,
 };
 pub use endpoint::Endpoint;
 pub(crate) use endpoint::read_limited;

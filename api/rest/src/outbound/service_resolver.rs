@@ -36,7 +36,8 @@ pub(crate) fn resolve(
         .find(|(endpoint, _)| accepts(endpoint))
         .ok_or_else(|| DialError::NoEndpoints(name.to_owned()))?;
     let host = endpoint["addresses"][0].as_str().unwrap_or_default().to_owned();
-    let (node, is_claimed) = (endpoint["nodeName"].as_str().map(str::to_owned), endpoint["isExternalName"] != true);
+    let (node, is_claimed) =
+        (endpoint["nodeName"].as_str().map(str::to_owned), endpoint["isExternalName"] != true);
     Ok(Peer { host, port, node, is_claimed, tls: None, proxy: None })
 }
 
@@ -52,22 +53,35 @@ fn endpoints(
     let port_name = match port {
         ServicePort::Name(port) => port,
         ServicePort::Number(port) if spec["type"] == "ExternalName" => {
-            return Ok(vec![(json!({"addresses": [spec["externalName"]], "isExternalName": true}), port)]);
+            return Ok(vec![(
+                json!({"addresses": [spec["externalName"]], "isExternalName": true}),
+                port,
+            )]);
         }
         ServicePort::Number(port) => {
-            let found = items(spec, "ports")
-                .iter()
-                .find(|found| found["protocol"] == "TCP" && port_number(&found["port"]) == Some(port));
-            text(found.ok_or_else(|| DialError::NoPort { service: name.to_owned(), port: port.to_string() })?, "name")
+            let found = items(spec, "ports").iter().find(|found| {
+                found["protocol"] == "TCP" && port_number(&found["port"]) == Some(port)
+            });
+            text(
+                found.ok_or_else(|| DialError::NoPort {
+                    service: name.to_owned(),
+                    port: port.to_string(),
+                })?,
+                "name",
+            )
         }
     };
     let (prefix, mut ready) = (ENDPOINT_SLICE.key(namespace, ""), Vec::new());
     let slices = snapshot.range(prefix.as_bytes(), None).map(|entry| decoded(entry));
-    for slice in slices.filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == name) {
+    for slice in
+        slices.filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == name)
+    {
         let port = items(&slice, "ports").iter().find(|port| text(port, "name") == port_name);
         let Some(port) = port.and_then(|port| port_number(&port["port"])) else { continue };
         // An endpoint that does not say is ready.
-        let endpoints = items(&slice, "endpoints").iter().filter(|endpoint| endpoint["conditions"]["ready"] != false);
+        let endpoints = items(&slice, "endpoints")
+            .iter()
+            .filter(|endpoint| endpoint["conditions"]["ready"] != false);
         ready.extend(endpoints.map(|endpoint| (endpoint.clone(), port)));
     }
     Ok(ready)

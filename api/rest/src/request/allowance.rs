@@ -61,7 +61,9 @@ pub(crate) struct RequestMemory {
 /// cluster's own components are not.
 pub(super) fn tenant_name(user: &str) -> &str {
     match user.strip_prefix("system:serviceaccount:") {
-        Some(account) if !account.starts_with("kube-system:") => user.rsplit_once(':').map_or(user, |(name, _)| name),
+        Some(account) if !account.starts_with("kube-system:") => {
+            user.rsplit_once(':').map_or(user, |(name, _)| name)
+        }
         _ => user,
     }
 }
@@ -91,13 +93,16 @@ impl Tenants {
         if others < REQUESTS_MAX || others < REQUESTS_MAX + REQUESTS_PER_NODE * nodes() {
             return Ok(open);
         }
-        let message = "Too many requests: this user has reached the limit of open requests and watches";
+        let message =
+            "Too many requests: this user has reached the limit of open requests and watches";
         Err(Status::too_many_requests(message, Some(1)))
     }
 
     /// The account of the request that is being served.
     pub(crate) fn current(&self) -> Account {
-        CURRENT.try_with(|request| request.account().clone()).unwrap_or_else(|_| self.controllers.clone())
+        CURRENT
+            .try_with(|request| request.account().clone())
+            .unwrap_or_else(|_| self.controllers.clone())
     }
 }
 
@@ -130,7 +135,10 @@ impl RequestMemory {
     }
 
     /// Runs the request's handler, with [`current`] and [`reserve_work`] at its service.
-    pub(crate) fn scope<F: Future>(self: &Arc<Self>, handler: F) -> impl Future<Output = F::Output> + use<F> {
+    pub(crate) fn scope<F: Future>(
+        self: &Arc<Self>,
+        handler: F,
+    ) -> impl Future<Output = F::Output> + use<F> {
         CURRENT.scope(self.clone(), handler)
     }
 
@@ -165,7 +173,10 @@ mod tests {
             ("jane", "jane"),
             ("system:node:n1", "system:node:n1"),
             ("system:serviceaccount:shop:a", "system:serviceaccount:shop"),
-            ("system:serviceaccount:kube-system:coredns", "system:serviceaccount:kube-system:coredns"),
+            (
+                "system:serviceaccount:kube-system:coredns",
+                "system:serviceaccount:kube-system:coredns",
+            ),
         ] {
             assert_eq!(tenant_name(user), expected);
         }

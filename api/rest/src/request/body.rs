@@ -31,7 +31,8 @@ impl RequestBody {
 
     /// Reads the bytes alone, and waits for the room to decode them and the object that they change.
     pub(crate) async fn read_bytes(body: Body) -> Result<Bytes, Status> {
-        let Some(request) = allowance::current().filter(|request| request.body.lock().is_none()) else {
+        let Some(request) = allowance::current().filter(|request| request.body.lock().is_none())
+        else {
             // A filter has read the body, and put it back.
             return axum::body::to_bytes(body, BODY_BYTES_MAX).await.map_err(Status::internal);
         };
@@ -40,7 +41,8 @@ impl RequestBody {
         *request.body.lock() = Some(room);
 
         let decoded_bytes = decoded_size::of_text(&bytes);
-        if decoded_bytes > request.account().pool().nominal_bytes() && decoded_size::is_json(&bytes) {
+        if decoded_bytes > request.account().pool().nominal_bytes() && decoded_size::is_json(&bytes)
+        {
             return Err(NoRoom::TooLarge.into());
         }
         allowance::reserve_work(decoded_bytes + request.stored_bytes).await?;
@@ -56,7 +58,11 @@ pub(crate) async fn read(
     room: &mut Reservation,
 ) -> Result<Bytes, Status> {
     let read = tokio::time::timeout_at(deadline.into(), room.read_body(body, bytes_max)).await;
-    let late = |_| Status::timeout("Timeout: the body of the request did not arrive within the allotted timeout");
+    let late = |_| {
+        Status::timeout(
+            "Timeout: the body of the request did not arrive within the allotted timeout",
+        )
+    };
     read.map_err(late)?.map_err(|error| match error {
         BodyError::TooLong => Status::too_large(bytes_max),
         BodyError::NoRoom(refusal) => refusal.into(),
@@ -71,7 +77,8 @@ mod tests {
     #[tokio::test]
     async fn a_body_over_the_limit_is_too_large() {
         let code = async |body: Body| {
-            let mut room = std::sync::Arc::<api_memory::Pool>::default().account().empty(Stage::Data);
+            let mut room =
+                std::sync::Arc::<api_memory::Pool>::default().account().empty(Stage::Data);
             read(body, BODY_BYTES_MAX, Instant::now(), &mut room)
                 .await
                 .map_err(|status| status.code)
@@ -79,7 +86,9 @@ mod tests {
         };
         assert_eq!(code(Body::from(vec![b' '; BODY_BYTES_MAX])).await, Ok(BODY_BYTES_MAX));
         assert_eq!(code(Body::from(vec![b' '; BODY_BYTES_MAX + 1])).await, Err(413));
-        let broken = futures::stream::iter([Err::<Bytes, _>(std::io::Error::other("length limit exceeded"))]);
+        let broken = futures::stream::iter([Err::<Bytes, _>(std::io::Error::other(
+            "length limit exceeded",
+        ))]);
         assert_eq!(code(Body::from_stream(broken)).await, Err(400), "by type, not by text");
     }
 }

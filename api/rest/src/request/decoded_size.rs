@@ -25,7 +25,8 @@ pub(crate) fn of_text(text: &[u8]) -> usize {
     }
     // A short value of the other encodings has a line break, or a tag or a length below 32.
     let other_values = || text.iter().filter(|byte| matches!(byte, ..32 | b',')).count();
-    text.len() * TEXT_COPIES + VALUE_BYTES * if is_json(text) { json_values(text) } else { other_values() }
+    text.len() * TEXT_COPIES
+        + VALUE_BYTES * if is_json(text) { json_values(text) } else { other_values() }
 }
 
 /// Whether [`of_text`] counts the values of a text exactly.
@@ -60,7 +61,9 @@ mod tests {
 
     #[test]
     fn values_are_counted_outside_of_strings() {
-        for (text, expected) in [("[1,2,3]", 3), (r#"{"a":"[,\",{","b":[0]}"#, 3), (r#"["\\",1]"#, 2), (r#"["\"#, 1)] {
+        for (text, expected) in
+            [("[1,2,3]", 3), (r#"{"a":"[,\",{","b":[0]}"#, 3), (r#"["\\",1]"#, 2), (r#"["\"#, 1)]
+        {
             assert_eq!(json_values(text.as_bytes()), expected, "{text}");
         }
     }

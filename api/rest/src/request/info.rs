@@ -25,7 +25,9 @@ pub(crate) fn decode(path: &str) -> Result<Cow<'_, str>, Status> {
     if !path.contains('%') {
         return Ok(Cow::Borrowed(path));
     }
-    let is_escape = |text: &str| text.as_bytes().get(..2).is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit));
+    let is_escape = |text: &str| {
+        text.as_bytes().get(..2).is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit))
+    };
     if let Some(bad) = path.split('%').skip(1).find(|text| !is_escape(text)) {
         let shown: String = bad.chars().take(2).collect();
         return Err(Status::bad_request(format!("invalid URL escape \"%{shown}\"")));
@@ -104,7 +106,8 @@ impl<'a> Resource<'a> {
             count += 1;
         }
         let watch = segments[0] == "watch" && count > 1;
-        let base = Self { group, version, plural: "", namespace: "", name: "", subresource: "", watch };
+        let base =
+            Self { group, version, plural: "", namespace: "", name: "", subresource: "", watch };
         let sub = |parts: &[&'a str]| if let [sub, ..] = parts { *sub } else { "" };
         match segments[usize::from(watch)..count] {
             // A namespace's own subresources look like resources in it.
@@ -168,8 +171,8 @@ mod tests {
     #[test]
     fn paths_are_taken_apart() {
         let check = |path: &str, expected: [&str; 6]| {
-            let found =
-                Resource::parse(path).map(|r| [r.group, r.version, r.plural, r.namespace, r.name, r.subresource]);
+            let found = Resource::parse(path)
+                .map(|r| [r.group, r.version, r.plural, r.namespace, r.name, r.subresource]);
             assert_eq!(found, Some(expected), "{path}");
         };
         check("/api/v1/pods", ["", "v1", "pods", "", "", ""]);
@@ -177,9 +180,14 @@ mod tests {
         check("/api/v1/nodes/n1/status", ["", "v1", "nodes", "", "n1", "status"]);
         check("/api/v1/namespaces/a", ["", "v1", "namespaces", "", "a", ""]);
         check("/api/v1/namespaces/a/finalize", ["", "v1", "namespaces", "", "a", "finalize"]);
-        check("/apis/apps/v1/namespaces/a/deployments/d/scale", ["apps", "v1", "deployments", "a", "d", "scale"]);
+        check(
+            "/apis/apps/v1/namespaces/a/deployments/d/scale",
+            ["apps", "v1", "deployments", "a", "d", "scale"],
+        );
         check("/api/v1/watch/namespaces/a/pods", ["", "v1", "pods", "a", "", ""]);
-        for nothing in ["/", "/api", "/version", "/api/v1", "//api/v1/pods", "/api/v1//namespaces/a/pods/p"] {
+        for nothing in
+            ["/", "/api", "/version", "/api/v1", "//api/v1/pods", "/api/v1//namespaces/a/pods/p"]
+        {
             assert_eq!(Resource::parse(nothing).map(|r| r.plural), None, "{nothing}");
         }
     }

@@ -35,7 +35,8 @@ impl<'a> ObjectType<'a> {
     pub(crate) fn schema(self) -> Result<Schema<'a>, Status> {
         match self.custom {
             Some(version) => Ok(version.schema().types()),
-            None => Schema::of(self.kind).ok_or_else(|| Status::internal(format!("no schema {}", self.kind.schema))),
+            None => Schema::of(self.kind)
+                .ok_or_else(|| Status::internal(format!("no schema {}", self.kind.schema))),
         }
     }
 
@@ -76,7 +77,12 @@ impl<'a> ObjectType<'a> {
     }
 
     /// The findings that need `api/crd`: about a custom object, or about the schemas in a definition.
-    pub(crate) fn validate_by_schema(self, new: &Value, old: Option<&Value>, warnings: &mut Vec<String>) -> Causes {
+    pub(crate) fn validate_by_schema(
+        self,
+        new: &Value,
+        old: Option<&Value>,
+        warnings: &mut Vec<String>,
+    ) -> Causes {
         match self.custom {
             Some(version) => version.validate(new, old, warnings),
             None if self.kind.is(&CUSTOM_RESOURCE_DEFINITION) => {
@@ -106,7 +112,9 @@ impl<'a> ObjectType<'a> {
 
     /// Where the replicas of `/scale` are.
     pub(crate) fn replicas_path(self) -> &'a str {
-        self.custom.and_then(CustomVersion::scale).map_or(REPLICAS_PATH, |paths| &paths.spec_replicas_path)
+        self.custom
+            .and_then(CustomVersion::scale)
+            .map_or(REPLICAS_PATH, |paths| &paths.spec_replicas_path)
     }
 
     /// The Scale of an object.
@@ -118,9 +126,13 @@ impl<'a> ObjectType<'a> {
 
     /// Sets the replicas of an object to those of a Scale.
     pub(crate) fn set_scale(self, object: &mut Value, scale: &Value) -> Result<(), String> {
-        let Some(paths) = self.custom.and_then(CustomVersion::scale) else { return scale::set(object, scale) };
+        let Some(paths) = self.custom.and_then(CustomVersion::scale) else {
+            return scale::set(object, scale);
+        };
         api_crd::scale::set(paths, object, integer(&scale["spec"], "replicas"))?;
         // The schema need not declare that path.
-        self.prune(object, &[], FieldValidation::Ignore).map(drop).map_err(|error| error.to_string())
+        self.prune(object, &[], FieldValidation::Ignore)
+            .map(drop)
+            .map_err(|error| error.to_string())
     }
 }

@@ -52,7 +52,11 @@ pub struct PageBytes(pub usize);
 
 impl PageBytes {
     /// How many objects of these sizes the page has.
-    pub(crate) fn count(self, account: &api_memory::Account, sizes: impl Iterator<Item = usize>) -> usize {
+    pub(crate) fn count(
+        self,
+        account: &api_memory::Account,
+        sizes: impl Iterator<Item = usize>,
+    ) -> usize {
         /// What a gRPC message adds to an object: its type, its version, and their tags.
         const ITEM_BYTES: usize = 128;
         /// The page is in memory as JSON, as a copy of that, as messages, and encoded.
@@ -74,7 +78,9 @@ pub struct ResumableWatch;
 impl Query {
     /// Reads a query string. Unknown parameters are ignored, as Kubernetes does.
     pub(crate) fn parse(text: &str) -> Result<Self, Status> {
-        let decoded = |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
+        let decoded = |text: &str| {
+            percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned()
+        };
         let (mut query, mut seen) = (Self::default(), Vec::new());
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -117,7 +123,9 @@ impl Query {
             "limit" => self.limit = usize::try_from(integer(&value)?).unwrap_or(0),
             "continue" => self.continue_token = Some(value).filter(|v| !v.is_empty()),
             "resourceVersion" => self.resource_version = Some(value).filter(|v| !v.is_empty()),
-            "resourceVersionMatch" => self.resource_version_match = Some(value).filter(|v| !v.is_empty()),
+            "resourceVersionMatch" => {
+                self.resource_version_match = Some(value).filter(|v| !v.is_empty())
+            }
             "watch" => self.watch = flag(&value),
             "allowWatchBookmarks" => self.allow_bookmarks = flag(&value),
             "sendInitialEvents" => self.send_initial_events = Some(flag(&value)),
@@ -127,7 +135,9 @@ impl Query {
                 Some(length) => self.timeout = Some(length).filter(|length| !length.is_zero()),
                 None => {
                     let why = format!("time: invalid duration {value:?}");
-                    return Err(Status::bad_request(format!("invalid timeout specified in the request URL - {why}")));
+                    return Err(Status::bad_request(format!(
+                        "invalid timeout specified in the request URL - {why}"
+                    )));
                 }
             },
             "dryRun" if !value.is_empty() => self.dry_run_values.push(value),
@@ -166,7 +176,9 @@ pub(crate) fn is_set(value: &str) -> bool {
 
 /// Parses an integer; the error has Go's words.
 fn integer(text: &str) -> Result<i64, Status> {
-    text.parse().map_err(|_| Status::bad_request(format!("strconv.ParseInt: parsing {text:?}: invalid syntax")))
+    text.parse().map_err(|_| {
+        Status::bad_request(format!("strconv.ParseInt: parsing {text:?}: invalid syntax"))
+    })
 }
 
 /// A Go duration: `30s`, `1m30s`, `500ms`, `0`. A negative one is none, as zero is.
@@ -180,14 +192,24 @@ mod tests {
 
     #[test]
     fn queries_are_read() {
-        let query = Query::parse("labelSelector=a%3Db%2Cc+in+%28d%29&limit=5&watch&timeout=1m30s&dryRun=All").unwrap();
+        let query = Query::parse(
+            "labelSelector=a%3Db%2Cc+in+%28d%29&limit=5&watch&timeout=1m30s&dryRun=All",
+        )
+        .unwrap();
         assert_eq!(query.label_selector.as_deref(), Some("a=b,c in (d)"));
         assert_eq!((query.limit, query.watch, query.dry_run()), (5, true, true));
         assert_eq!(query.timeout, Some(Duration::from_secs(90)));
-        assert_eq!(Query::parse("field%53elector=a%3Db").unwrap().field_selector.as_deref(), Some("a=b"));
+        assert_eq!(
+            Query::parse("field%53elector=a%3Db").unwrap().field_selector.as_deref(),
+            Some("a=b")
+        );
         assert!(Query::parse("limit=x").is_err());
-        assert_eq!(Query::parse("fieldValidation=Maybe").unwrap().field_validation_unknown.as_deref(), Some("Maybe"));
-        let check = |text: &str, expected: Option<Duration>| assert_eq!(duration(text), expected, "{text}");
+        assert_eq!(
+            Query::parse("fieldValidation=Maybe").unwrap().field_validation_unknown.as_deref(),
+            Some("Maybe")
+        );
+        let check =
+            |text: &str, expected: Option<Duration>| assert_eq!(duration(text), expected, "{text}");
         check("soon", None);
         check("5", None);
         check("10000000000000000000s10000000000000000000s", None);
@@ -196,8 +218,13 @@ mod tests {
         check("0", Some(Duration::ZERO));
         check("1h0.5s", Some(Duration::from_millis(3_600_500)));
         check("20us", Some(Duration::from_micros(20)));
-        let query = Query::parse("watch=yes&watch=false&allowWatchBookmarks=False&force=0&limit=3&limit=9").unwrap();
-        assert_eq!((query.watch, query.allow_bookmarks, query.force, query.limit), (true, false, false, 3));
+        let query =
+            Query::parse("watch=yes&watch=false&allowWatchBookmarks=False&force=0&limit=3&limit=9")
+                .unwrap();
+        assert_eq!(
+            (query.watch, query.allow_bookmarks, query.force, query.limit),
+            (true, false, false, 3)
+        );
         assert!(Query::parse("timeout=soon").is_err());
     }
 }

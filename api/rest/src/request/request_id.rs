@@ -65,17 +65,21 @@ pub fn parse(
         return Err(Status::bad_request("Idempotency-Key must be given once"));
     };
     if id.is_empty() || id.len() > ID_BYTES_MAX {
-        return Err(Status::bad_request(format!("Idempotency-Key must have 1 to {ID_BYTES_MAX} characters")));
+        return Err(Status::bad_request(format!(
+            "Idempotency-Key must have 1 to {ID_BYTES_MAX} characters"
+        )));
     }
 
     let name = user.user.as_bytes();
     let key = hash(&[name, id.as_bytes()]);
-    let unkeyed = RequestId { user: u64::from_le_bytes(hash(&[name])), key, content: hash(content) };
+    let unkeyed =
+        RequestId { user: u64::from_le_bytes(hash(&[name])), key, content: hash(content) };
 
     let tenant = u64::from_le_bytes(hash(&[tenant_name(&user.user).as_bytes()]));
     // With the id in the message, equal requests have different digests.
     let digests = keyring.keyed_digests(&[&key, &unkeyed.content, user.uid.as_bytes()].concat());
-    let keyed = digests.into_iter().map(|content| RequestId { user: tenant, key, content }).collect();
+    let keyed =
+        digests.into_iter().map(|content| RequestId { user: tenant, key, content }).collect();
     Ok(IdForms { unkeyed, keyed })
 }
 
@@ -103,9 +107,9 @@ pub fn unsupported() -> Status {
 /// 422 if the id belongs to another request.
 pub fn find(store: &dyn Store, id: &IdForms) -> Result<Option<Arc<RequestRecord>>, Status> {
     match store.snapshot().request(&id.unkeyed) {
-        Some(record) if !id.contains(&record.id) => {
-            Err(Status::unprocessable("this Idempotency-Key was used for a different request; use a new one"))
-        }
+        Some(record) if !id.contains(&record.id) => Err(Status::unprocessable(
+            "this Idempotency-Key was used for a different request; use a new one",
+        )),
         record => Ok(record.cloned()),
     }
 }
@@ -115,7 +119,9 @@ pub fn find(store: &dyn Store, id: &IdForms) -> Result<Option<Arc<RequestRecord>
 /// # Errors
 /// Also 503 without a record: the leader refuses ids when the feature level has dropped.
 pub fn recorded(store: &dyn Store, id: &IdForms) -> Result<Arc<RequestRecord>, Status> {
-    find(store, id)?.ok_or_else(|| Status::unavailable("the feature level of the cluster has changed; try again"))
+    find(store, id)?.ok_or_else(|| {
+        Status::unavailable("the feature level of the cluster has changed; try again")
+    })
 }
 
 /// The notes of records begin with one of these, followed by the object's key. Notes are stored.

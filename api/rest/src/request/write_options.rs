@@ -17,7 +17,9 @@ pub(crate) fn check(verb: &str, query: &Query) -> Result<(), Status> {
         _ => return Ok(()),
     };
     let mut causes = Vec::new();
-    let mut refuse = |reason, field: &str, message| causes.push(Cause { reason, field: field.to_owned(), message });
+    let mut refuse = |reason, field: &str, message| {
+        causes.push(Cause { reason, field: field.to_owned(), message })
+    };
     if let Some(manager) = query.field_manager.as_deref() {
         if manager.len() > MANAGER_BYTES_MAX {
             let message = format!("Too long: may not be more than {MANAGER_BYTES_MAX} bytes");
@@ -32,8 +34,14 @@ pub(crate) fn check(verb: &str, query: &Query) -> Result<(), Status> {
         causes.push(cause);
     }
     if let Some(other) = query.field_validation_unknown.as_deref() {
-        let message = format!("Unsupported value: {other:?}: supported values: \"\", \"Ignore\", \"Strict\", \"Warn\"");
-        causes.push(Cause { reason: Reason::NotSupported, field: "fieldValidation".to_owned(), message });
+        let message = format!(
+            "Unsupported value: {other:?}: supported values: \"\", \"Ignore\", \"Strict\", \"Warn\""
+        );
+        causes.push(Cause {
+            reason: Reason::NotSupported,
+            field: "fieldValidation".to_owned(),
+            message,
+        });
     }
     if causes.is_empty() { Ok(()) } else { Err(Status::invalid_options(kind, &causes)) }
 }

@@ -32,9 +32,12 @@ impl Recipient {
     /// Indents and compresses a response, and counts it if it is marked.
     pub(crate) fn deliver(&self, mut response: Response) -> Response {
         let indent = |response| if self.indents { pretty::indent(response) } else { response };
-        let Some(request) = response.extensions_mut().remove::<Arc<RequestMemory>>() else { return indent(response) };
+        let Some(request) = response.extensions_mut().remove::<Arc<RequestMemory>>() else {
+            return indent(response);
+        };
         let account = request.account().clone();
-        let mut response = indent(response.map(|body| Body::new(Delivery::paced(body, request.finish()))));
+        let mut response =
+            indent(response.map(|body| Body::new(Delivery::paced(body, request.finish()))));
 
         // Without spare room, the response is sent uncompressed.
         let mut encoder = None;
@@ -54,6 +57,10 @@ impl Recipient {
             error
         };
         let response = response.map(|body| Body::new(body.map_err(keep)));
-        if response.extensions().get::<EndsWhenUnread>().is_some() { response.map(stall::body) } else { response }
+        if response.extensions().get::<EndsWhenUnread>().is_some() {
+            response.map(stall::body)
+        } else {
+            response
+        }
     }
 }

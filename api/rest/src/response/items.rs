@@ -14,8 +14,9 @@ use crate::Status;
 pub(crate) const BATCH_BYTES: usize = 1 << 20;
 
 /// Converts a batch of stored entries, or its beginning, to what is served.
-pub(crate) type Convert =
-    Arc<dyn Fn(Vec<Arc<Entry>>) -> BoxFuture<'static, Result<Vec<Arc<Entry>>, Status>> + Send + Sync>;
+pub(crate) type Convert = Arc<
+    dyn Fn(Vec<Arc<Entry>>) -> BoxFuture<'static, Result<Vec<Arc<Entry>>, Status>> + Send + Sync,
+>;
 
 #[derive(Clone, Default)]
 pub(crate) struct Items {

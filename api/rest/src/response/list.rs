@@ -63,10 +63,13 @@ pub(crate) async fn respond(
 ) -> Result<Response, Status> {
     let count = items.len();
     let whole_bytes_max = if query.page_bytes.is_some() { usize::MAX } else { WHOLE_BYTES_MAX };
-    let add = |bytes: usize, entry: &Arc<Entry>| Some(bytes + entry.value_len()).filter(|sum| *sum <= whole_bytes_max);
+    let add = |bytes: usize, entry: &Arc<Entry>| {
+        Some(bytes + entry.value_len()).filter(|sum| *sum <= whole_bytes_max)
+    };
     let whole_bytes = if items.are_all_ready() { items.iter().try_fold(0, add) } else { None };
 
-    let (empty, encode) = (empty_list(context, format.form, metadata), item_encoder(context, format, &items, now_us));
+    let (empty, encode) =
+        (empty_list(context, format.form, metadata), item_encoder(context, format, &items, now_us));
     let encoding = format.encoding;
     let head = match encoding {
         Encoding::Protobuf => protobuf_head(&empty, items.clone(), &encode).await?,
@@ -84,7 +87,12 @@ pub(crate) async fn respond(
         if bytes > UNCOUNTED_BYTES_MAX {
             allowance::reserve_work(bytes).await?;
         }
-        typed(StatusCode::OK, encoding.media_type(), chunks.next(usize::MAX).unwrap_or_default(), &[])
+        typed(
+            StatusCode::OK,
+            encoding.media_type(),
+            chunks.next(usize::MAX).unwrap_or_default(),
+            &[],
+        )
     } else {
         let body = Body::from_stream(stream::try_unfold(chunks, |mut chunks| async move {
             chunks.items.prepare().await.map_err(|status| status.message)?;
@@ -110,16 +118,28 @@ pub(crate) fn item(kind: &Kind, mut object: Value) -> Value {
 /// The list without objects, whose place is its last field.
 fn empty_list(context: &Context, form: Form, metadata: Value) -> Value {
     let (kind, api_version) = match form {
-        Form::Table(options) => return TablePrinter::of(context).table(options, Vec::new(), metadata, true),
+        Form::Table(options) => {
+            return TablePrinter::of(context).table(options, Vec::new(), metadata, true);
+        }
         Form::Plain => (context.kind.list_kind(), context.kind.api_version()),
-        Form::Metadata | Form::MetadataList => ("PartialObjectMetadataList".to_owned(), "meta.k8s.io/v1".to_owned()),
+        Form::Metadata | Form::MetadataList => {
+            ("PartialObjectMetadataList".to_owned(), "meta.k8s.io/v1".to_owned())
+        }
     };
     json!({"kind": kind, "apiVersion": api_version, "metadata": metadata, "items": []})
 }
 
-fn item_encoder(context: &Context, format: ResponseFormat, items: &Items, now_us: i64) -> EncodeItem {
+fn item_encoder(
+    context: &Context,
+    format: ResponseFormat,
+    items: &Items,
+    now_us: i64,
+) -> EncodeItem {
     let kind = context.kind;
-    let printer = TablePrinter::of_list(context, items.iter().filter_map(|entry| codec::decode(kind, entry).ok()));
+    let printer = TablePrinter::of_list(
+        context,
+        items.iter().filter_map(|entry| codec::decode(kind, entry).ok()),
+    );
     let serialize = move |value: Value| -> Bytes {
         let mut out = Vec::new();
         match format.encoding {
@@ -138,7 +158,9 @@ fn item_encoder(context: &Context, format: ResponseFormat, items: &Items, now_us
         (Form::Table(options), _) => {
             serialize(printer.row(options, codec::decode(kind, entry).unwrap_or_default(), now_us))
         }
-        (_, Encoding::Protobuf) => protobuf::partial_message(&metadata_only(&cached_forms::json(kind, entry))).into(),
+        (_, Encoding::Protobuf) => {
+            protobuf::partial_message(&metadata_only(&cached_forms::json(kind, entry))).into()
+        }
         _ => serialize(partial(metadata_only(&cached_forms::json(kind, entry)))),
     })
 }
@@ -152,7 +174,11 @@ fn metadata_only(json: &[u8]) -> Value {
 }
 
 /// The envelope, which says the length of all that follows, and the metadata.
-async fn protobuf_head(list: &Value, mut items: Items, encode: &EncodeItem) -> Result<Vec<u8>, Status> {
+async fn protobuf_head(
+    list: &Value,
+    mut items: Items,
+    encode: &EncodeItem,
+) -> Result<Vec<u8>, Status> {
     let metadata = protobuf::list_head(&list["metadata"]);
     let mut length = metadata.len();
     while items.len() > 0 {
@@ -190,7 +216,11 @@ impl Chunks {
                 if !std::mem::take(&mut is_first) {
                     chunk.push(b',');
                 }
-                if let Some(rest) = self.type_fields.as_ref().and_then(|fields| item.strip_prefix(fields.as_bytes())) {
+                if let Some(rest) = self
+                    .type_fields
+                    .as_ref()
+                    .and_then(|fields| item.strip_prefix(fields.as_bytes()))
+                {
                     chunk.push(b'{');
                     chunk.extend_from_slice(rest);
                     continue;

@@ -28,7 +28,8 @@ pub(crate) enum Encoding {
 }
 
 /// Encodings in the order in which a wildcard selects them.
-const ENCODINGS: [Encoding; 4] = [Encoding::Json, Encoding::Yaml, Encoding::Protobuf, Encoding::Cbor];
+const ENCODINGS: [Encoding; 4] =
+    [Encoding::Json, Encoding::Yaml, Encoding::Protobuf, Encoding::Cbor];
 
 /// An Accept header, and whether the gate of CBOR is on.
 #[derive(Clone, Copy, Debug)]
@@ -75,7 +76,12 @@ impl ResponseFormat {
     }
 
     /// As [`ResponseFormat::of`], for the objects of a kind. Of custom ones only the metadata has a form in protobuf.
-    pub(crate) fn of_kind(kind: &Kind, accept: Accept<'_>, query: &Query, watches: bool) -> Result<Self, Status> {
+    pub(crate) fn of_kind(
+        kind: &Kind,
+        accept: Accept<'_>,
+        query: &Query,
+        watches: bool,
+    ) -> Result<Self, Status> {
         Self::best(accept, query, watches, |format| {
             !kind.is_custom() || format != Self { form: Form::Plain, encoding: Encoding::Protobuf }
         })
@@ -100,7 +106,8 @@ impl ResponseFormat {
             let encoding = ENCODINGS.into_iter().find(|encoding| {
                 let named = main == "application" && (sub == encoding.subtype() || sub == "*");
                 (named || (main, sub) == ("*", "*"))
-                    && form(&clause, *encoding, query).is_some_and(|form| is_served(Self { form, encoding: *encoding }))
+                    && form(&clause, *encoding, query)
+                        .is_some_and(|form| is_served(Self { form, encoding: *encoding }))
                     && (!watches || *encoding != Encoding::Yaml)
                     && (accept.serves_cbor || *encoding != Encoding::Cbor)
             })?;
@@ -134,7 +141,9 @@ fn clauses(accept: &str) -> Vec<Clause<'_>> {
 
 /// The form that a clause asks for; `None` for one that is not served in the encoding.
 fn form(clause: &Clause<'_>, encoding: Encoding, query: &Query) -> Option<Form> {
-    let value = |wanted: &str| clause.parameters.iter().find(|(name, _)| *name == wanted).map(|(_, value)| *value);
+    let value = |wanted: &str| {
+        clause.parameters.iter().find(|(name, _)| *name == wanted).map(|(_, value)| *value)
+    };
     if value("stream").is_some_and(|stream| stream != "watch" || encoding == Encoding::Yaml) {
         return None;
     }
@@ -162,7 +171,10 @@ fn form(clause: &Clause<'_>, encoding: Encoding, query: &Query) -> Option<Form> 
 /// Converts a JSON response to the encoding that the client accepts. Streams are left alone, for their handlers encode them, and
 /// so are types without a protobuf message.
 pub(crate) async fn encode(encoding: Encoding, response: Response) -> Response {
-    let is_json = response.headers().get(header::CONTENT_TYPE).is_some_and(|value| value == "application/json");
+    let is_json = response
+        .headers()
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|value| value == "application/json");
     if encoding == Encoding::Json || !is_json || response.body().size_hint().exact().is_none() {
         return response;
     }
@@ -171,7 +183,8 @@ pub(crate) async fn encode(encoding: Encoding, response: Response) -> Response {
         return Status::internal("cannot read the response body").into_response();
     };
     // Documents without a kind, such as `/version`, are read as JSON by every client.
-    let object = api_json::from_slice::<Value>(&body).ok().filter(|object| object["kind"].is_string());
+    let object =
+        api_json::from_slice::<Value>(&body).ok().filter(|object| object["kind"].is_string());
     let bytes: Option<bytes::Bytes> = object.and_then(|object| match encoding {
         Encoding::Protobuf => api_schema::protobuf::encode(&object).map(Into::into),
         Encoding::Cbor => Some(cbor::encode(&object).into()),
@@ -192,12 +205,19 @@ mod tests {
     #[test]
     fn the_best_clause_that_is_served_is_taken() {
         let check = |accept: &str, expected: Option<(Form, Encoding)>| {
-            let found = ResponseFormat::of(Accept { header: accept, serves_cbor: false }, &Query::default(), false)
-                .ok()
-                .map(|format| (format.form, format.encoding));
+            let found = ResponseFormat::of(
+                Accept { header: accept, serves_cbor: false },
+                &Query::default(),
+                false,
+            )
+            .ok()
+            .map(|format| (format.form, format.encoding));
             assert_eq!(found, expected, "{accept}");
         };
-        let table = Form::Table(TableOptions { api_version: "meta.k8s.io/v1", include: IncludeObject::Metadata });
+        let table = Form::Table(TableOptions {
+            api_version: "meta.k8s.io/v1",
+            include: IncludeObject::Metadata,
+        });
         check("", Some((Form::Plain, Encoding::Json)));
         check("application/json", Some((Form::Plain, Encoding::Json)));
         check("application/yaml", Some((Form::Plain, Encoding::Yaml)));
@@ -205,9 +225,18 @@ mod tests {
             "application/json;as=Table;v=v1;g=meta.k8s.io,application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json",
             Some((table, Encoding::Json)),
         );
-        check("application/json;as=Table;v=v2;g=meta.k8s.io,application/json", Some((Form::Plain, Encoding::Json)));
-        check("application/vnd.kubernetes.protobuf,application/json", Some((Form::Plain, Encoding::Protobuf)));
-        check("application/vnd.kubernetes.protobuf;stream=watch", Some((Form::Plain, Encoding::Protobuf)));
+        check(
+            "application/json;as=Table;v=v2;g=meta.k8s.io,application/json",
+            Some((Form::Plain, Encoding::Json)),
+        );
+        check(
+            "application/vnd.kubernetes.protobuf,application/json",
+            Some((Form::Plain, Encoding::Protobuf)),
+        );
+        check(
+            "application/vnd.kubernetes.protobuf;stream=watch",
+            Some((Form::Plain, Encoding::Protobuf)),
+        );
         check(
             "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1",
             Some((Form::MetadataList, Encoding::Json)),
@@ -222,8 +251,12 @@ mod tests {
         check("application/*", Some((Form::Plain, Encoding::Json)));
         check("*/*", Some((Form::Plain, Encoding::Json)));
         assert!(
-            ResponseFormat::of(Accept { header: "application/yaml", serves_cbor: false }, &Query::default(), true)
-                .is_err(),
+            ResponseFormat::of(
+                Accept { header: "application/yaml", serves_cbor: false },
+                &Query::default(),
+                true
+            )
+            .is_err(),
             "there are no streams of YAML"
         );
     }

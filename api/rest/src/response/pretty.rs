@@ -28,12 +28,15 @@ pub(crate) fn is_wanted(request: &Request, path: &str) -> bool {
     };
     is_asked
         && matches!(path.split('/').nth(1), Some("" | "api" | "apis" | "version"))
-        && !RequestInfo::new(request.method(), path, query_of(request)).attributes().is_long_running()
+        && !RequestInfo::new(request.method(), path, query_of(request))
+            .attributes()
+            .is_long_running()
 }
 
 /// Indents a response, if it is plain JSON.
 pub(crate) fn indent(mut response: Response) -> Response {
-    if text(response.headers(), CONTENT_TYPE) != "application/json" || response.headers().contains_key(CONTENT_ENCODING)
+    if text(response.headers(), CONTENT_TYPE) != "application/json"
+        || response.headers().contains_key(CONTENT_ENCODING)
     {
         return response;
     }
@@ -41,9 +44,9 @@ pub(crate) fn indent(mut response: Response) -> Response {
     let mut indenter = Indenter::default();
     let slices = |chunk: Bytes| {
         let starts = (0..chunk.len()).step_by(SLICE_BYTES);
-        stream::iter(
-            starts.map(move |start| Ok::<_, axum::Error>(chunk.slice(start..chunk.len().min(start + SLICE_BYTES)))),
-        )
+        stream::iter(starts.map(move |start| {
+            Ok::<_, axum::Error>(chunk.slice(start..chunk.len().min(start + SLICE_BYTES)))
+        }))
     };
     response.map(|body| {
         let slices = body.into_data_stream().map_ok(slices).try_flatten();
@@ -100,7 +103,11 @@ mod tests {
         let compact = value.to_string();
         for length in 1..compact.len() {
             let mut indenter = Indenter::default();
-            let out: Vec<u8> = compact.as_bytes().chunks(length).flat_map(|chunk| indenter.convert(chunk)).collect();
+            let out: Vec<u8> = compact
+                .as_bytes()
+                .chunks(length)
+                .flat_map(|chunk| indenter.convert(chunk))
+                .collect();
             assert_eq!(out, api_json::to_vec_pretty(&value).unwrap());
         }
     }

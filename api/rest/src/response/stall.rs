@@ -25,8 +25,11 @@ struct Shared {
 
 /// The same body, which is dropped when the client stalls.
 pub(crate) fn body(body: Body) -> Body {
-    let shared =
-        Arc::new(Mutex::new(Shared { chunks: Some(body.into_data_stream()), is_idle: false, has_advanced: false }));
+    let shared = Arc::new(Mutex::new(Shared {
+        chunks: Some(body.into_data_stream()),
+        is_idle: false,
+        has_advanced: false,
+    }));
     let watched = Arc::downgrade(&shared);
     // The server does not poll a body that it cannot send, so another task has to look.
     let watchdog = AbortOnDrop(tokio::spawn(async move {

@@ -45,7 +45,9 @@ impl Form {
     /// Refuses unknown values of `includeObject`.
     pub(crate) fn check(self, query: &Query) -> Result<(), Status> {
         match query.include_object.as_deref() {
-            Some(other) if !matches!(other, "" | "None" | "Metadata" | "Object") && self != Self::Plain => {
+            Some(other)
+                if !matches!(other, "" | "None" | "Metadata" | "Object") && self != Self::Plain =>
+            {
                 Err(Status::bad_request(format!(
                     "Unable to convert to Table as requested: includeObject: Invalid value: {other:?}: must be 'Metadata', 'Object', 'None', or empty"
                 )))
@@ -67,7 +69,12 @@ impl Form {
                 printer.table(options, vec![printer.row(options, object, now_us)], metadata, true)
             }
             Self::MetadataList => {
-                return Err(Status::no_such_form("PartialObjectMetadataList", "not a list", context.kind, ""));
+                return Err(Status::no_such_form(
+                    "PartialObjectMetadataList",
+                    "not a list",
+                    context.kind,
+                    "",
+                ));
             }
             Self::Metadata | Self::Plain => partial(object),
         };
@@ -98,7 +105,13 @@ impl TablePrinter {
     }
 
     /// A Table of rows. `columns` says whether definitions are sent (in a watch, only with the first event).
-    pub(crate) fn table(&self, options: TableOptions, rows: Vec<Value>, metadata: Value, columns: bool) -> Value {
+    pub(crate) fn table(
+        &self,
+        options: TableOptions,
+        rows: Vec<Value>,
+        metadata: Value,
+        columns: bool,
+    ) -> Value {
         json!({
             "kind": "Table", "apiVersion": options.api_version, "metadata": metadata,
             "columnDefinitions": columns.then(|| self.definitions()), "rows": rows,

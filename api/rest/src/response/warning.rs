@@ -15,7 +15,12 @@ const CHARS_MAX: usize = 4096;
 const CHARS_OF_EACH: usize = 256;
 
 /// Warnings of a kind about an object that is accepted.
-pub(crate) fn of(context: &Context, subresource: &str, new: &Value, old: Option<&Value>) -> Vec<String> {
+pub(crate) fn of(
+    context: &Context,
+    subresource: &str,
+    new: &Value,
+    old: Option<&Value>,
+) -> Vec<String> {
     // The manager makes many writes and reads no warnings.
     let has_reader = context.epoch.is_none() && !context.trusted;
     match subresource {
@@ -28,14 +33,16 @@ pub(crate) fn of(context: &Context, subresource: &str, new: &Value, old: Option<
 /// Writes warnings into the headers of a response, each text once.
 pub(crate) fn write(headers: &mut HeaderMap, warnings: &[String]) {
     let mut seen = BTreeSet::new();
-    let texts: Vec<&String> = warnings.iter().filter(|text| !text.is_empty() && seen.insert(*text)).collect();
+    let texts: Vec<&String> =
+        warnings.iter().filter(|text| !text.is_empty() && seen.insert(*text)).collect();
     let is_long = texts.iter().map(|text| text.chars().count()).sum::<usize>() > CHARS_MAX;
     let mut written = 0;
     for text in texts {
         if written >= CHARS_MAX {
             break;
         }
-        let text: String = text.chars().take(if is_long { CHARS_OF_EACH } else { CHARS_MAX }).collect();
+        let text: String =
+            text.chars().take(if is_long { CHARS_OF_EACH } else { CHARS_MAX }).collect();
         written += text.chars().count();
         if let Some(value) = value(&text) {
             headers.append(header::WARNING, value);
@@ -44,12 +51,16 @@ pub(crate) fn write(headers: &mut HeaderMap, warnings: &[String]) {
 }
 
 /// Puts the warning that every client of a kind gets (a deprecation) before all others.
-pub(crate) fn add_kind_warning(answer: Result<Response, Status>, context: &Context) -> Result<Response, Status> {
+pub(crate) fn add_kind_warning(
+    answer: Result<Response, Status>,
+    context: &Context,
+) -> Result<Response, Status> {
     let custom = context.custom().and_then(api_crd::CustomVersion::deprecation_warning);
     let Some(text) = custom.as_deref().or(context.kind.warning) else { return answer };
     let mut answer = answer.map_err(|refusal| refusal.with_warnings(vec![text.to_owned()]))?;
     if let Some(first) = value(text) {
-        let others: Vec<HeaderValue> = answer.headers().get_all(header::WARNING).iter().cloned().collect();
+        let others: Vec<HeaderValue> =
+            answer.headers().get_all(header::WARNING).iter().cloned().collect();
         answer.headers_mut().insert(header::WARNING, first);
         for other in others {
             answer.headers_mut().append(header::WARNING, other);

@@ -100,7 +100,8 @@ fn write_string(text: &str, out: &mut String) {
 /// JSON is YAML, except for some characters that YAML forbids or reads as line breaks.
 fn write_json(value: &Value, out: &mut String) {
     for character in value.to_string().chars() {
-        if character.is_control() || matches!(character, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
+        if character.is_control()
+            || matches!(character, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
         {
             out.push_str(&format!("\\u{:04x}", u32::from(character)));
         } else {

@@ -45,7 +45,12 @@ impl Allocations {
 
 /// Gives one key back.
 pub(super) async fn release(api: &Api, context: &Context, key: String) {
-    let command = ObjectCommand { key: Bytes::from(key), epoch: None, expect: Expect::Any, action: Action::Delete };
+    let command = ObjectCommand {
+        key: Bytes::from(key),
+        epoch: None,
+        expect: Expect::Any,
+        action: Action::Delete,
+    };
     // A key that cannot be given back here is found by the manager's repair.
     let _ = api.store.propose(by_api_server(api, command), context.deadline).await;
 }

@@ -29,7 +29,8 @@ pub(super) async fn allocate(
     old: Option<&Value>,
     allocations: &mut Allocations,
 ) -> Result<(), Status> {
-    let configured: Vec<_> = default_ranges(api).iter().map(|range| Family::of(range.addr())).collect();
+    let configured: Vec<_> =
+        default_ranges(api).iter().map(|range| Family::of(range.addr())).collect();
     let causes = assign_families(service, old, &configured);
     if !causes.is_empty() {
         return Err(Status::invalid(context.kind, text(&service["metadata"], "name"), &causes));
@@ -61,9 +62,14 @@ async fn claim(
     let ranges = usable_ranges(api);
     let why = if !ranges.iter().any(|range| has_host(*range, wanted)) {
         // Kubernetes names the range only in a dry run. Tools learn the range of Services from this message.
-        match ranges.iter().find(|range| context.dry_run && Family::of(range.addr()) == Family::of(wanted)) {
+        match ranges
+            .iter()
+            .find(|range| context.dry_run && Family::of(range.addr()) == Family::of(wanted))
+        {
             Some(range) => {
-                format!("the provided IP ({wanted}) is not in the valid range. The range of valid IPs is {range}")
+                format!(
+                    "the provided IP ({wanted}) is not in the valid range. The range of valid IPs is {range}"
+                )
             }
             None => "the provided network does not match the current range".to_owned(),
         }
@@ -72,7 +78,10 @@ async fn claim(
     } else {
         "provided IP is already allocated".to_owned()
     };
-    let message = format!("Invalid value: {}: failed to allocate IP {wanted}: {why}", service["spec"]["clusterIPs"]);
+    let message = format!(
+        "Invalid value: {}: failed to allocate IP {wanted}: {why}",
+        service["spec"]["clusterIPs"]
+    );
     let cause = Cause { reason: Reason::Invalid, field: "spec.clusterIPs".to_owned(), message };
     Err(Status::invalid(context.kind, text(&service["metadata"], "name"), &vec![cause]))
 }
@@ -113,7 +122,8 @@ async fn add(
     address: IpAddr,
     allocations: &mut Allocations,
 ) -> Result<bool, Status> {
-    let payload = payload(service, address, &api.config.uid(), &api_kinds::time::rfc3339(api.now_us()))?;
+    let payload =
+        payload(service, address, &api.config.uid(), &api_kinds::time::rfc3339(api.now_us()))?;
     let key = key(address);
     let payload = match payload {
         Payload::Object { json, splice_at } if api.config.keyring.encrypts(key.as_bytes()) => {
@@ -125,7 +135,12 @@ async fn add(
 }
 
 /// The IPAddress of a Service, as it is stored.
-pub(super) fn payload(service: &Value, address: IpAddr, uid: &str, created: &str) -> Result<Payload, Status> {
+pub(super) fn payload(
+    service: &Value,
+    address: IpAddr,
+    uid: &str,
+    created: &str,
+) -> Result<Payload, Status> {
     let metadata = &service["metadata"];
     let object = json!({
         "metadata": {
@@ -145,7 +160,8 @@ pub(super) fn keys(service: &Value) -> impl Iterator<Item = String> {
 
 /// Whether a stored IPAddress is this allocator's: users may have their own.
 pub(crate) fn is_cluster_ip(stored: &[u8]) -> bool {
-    api_json::from_slice::<Value>(stored).is_ok_and(|address| address["metadata"]["labels"][MANAGED_BY] == ALLOCATOR)
+    api_json::from_slice::<Value>(stored)
+        .is_ok_and(|address| address["metadata"]["labels"][MANAGED_BY] == ALLOCATOR)
 }
 
 pub(super) fn addresses(service: &Value) -> Vec<IpAddr> {

@@ -52,7 +52,12 @@ async fn allocate_all(
 }
 
 /// Gives back what the old form of a Service had and the new one does not need.
-pub(crate) async fn release_unused(api: &Api, context: &Context, old: Option<&Value>, new: Option<&Value>) {
+pub(crate) async fn release_unused(
+    api: &Api,
+    context: &Context,
+    old: Option<&Value>,
+    new: Option<&Value>,
+) {
     if context.kind.builtin_name() != "Service" || context.dry_run {
         return;
     }
@@ -63,12 +68,16 @@ pub(crate) async fn release_unused(api: &Api, context: &Context, old: Option<&Va
 }
 
 /// The keys allocated to a Service, with their values. An IPAddress is as old as its Service.
-pub(crate) fn entries_of(service: &Value, uid: &dyn Fn() -> String) -> Result<Vec<(String, Payload)>, Status> {
-    let ports = node_port::keys(service).into_iter().map(|key| Ok((key, node_port::payload(service))));
+pub(crate) fn entries_of(
+    service: &Value,
+    uid: &dyn Fn() -> String,
+) -> Result<Vec<(String, Payload)>, Status> {
+    let ports =
+        node_port::keys(service).into_iter().map(|key| Ok((key, node_port::payload(service))));
     let created = text(&service["metadata"], "creationTimestamp");
-    let addresses = cluster_ip::addresses(service)
-        .into_iter()
-        .map(|address| Ok((cluster_ip::key(address), cluster_ip::payload(service, address, &uid(), created)?)));
+    let addresses = cluster_ip::addresses(service).into_iter().map(|address| {
+        Ok((cluster_ip::key(address), cluster_ip::payload(service, address, &uid(), created)?))
+    });
     addresses.chain(ports).collect()
 }
 

@@ -39,7 +39,11 @@ pub(super) async fn allocate(
         }
         if let Some(why) = allocate_number(api, context, service, wanted, allocations).await? {
             let field = format!("spec.ports[{index}].nodePort");
-            let cause = Cause { reason: Reason::Invalid, field, message: format!("Invalid value: {number}: {why}") };
+            let cause = Cause {
+                reason: Reason::Invalid,
+                field,
+                message: format!("Invalid value: {number}: {why}"),
+            };
             return Err(Status::invalid(context.kind, &name, &vec![cause]));
         }
     }
@@ -67,12 +71,15 @@ async fn health_check_port(
 ) -> Result<(), Status> {
     let wanted = service["spec"]["healthCheckNodePort"].as_u64().unwrap_or(0);
     if wanted == 0 {
-        let number = draw_port(api, context, service, "a HealthCheck NodePort 0", allocations).await?;
+        let number =
+            draw_port(api, context, service, "a HealthCheck NodePort 0", allocations).await?;
         service["spec"]["healthCheckNodePort"] = number.into();
     } else if !had.contains(&port_key(wanted))
         && let Some(why) = allocate_number(api, context, service, wanted, allocations).await?
     {
-        return Err(Status::internal(format!("failed to allocate requested HealthCheck NodePort {wanted}: {why}")));
+        return Err(Status::internal(format!(
+            "failed to allocate requested HealthCheck NodePort {wanted}: {why}"
+        )));
     }
     Ok(())
 }
@@ -96,9 +103,14 @@ fn port_key(number: u64) -> String {
 /// The node port of the same port with another protocol, which a port shares: DNS over UDP and TCP, for example.
 fn of_other_protocol(ports: &[Value], index: usize) -> Option<u64> {
     let port = &ports[index];
-    let number =
-        ports.iter().filter(|other| other["port"] == port["port"]).map(node_port).find(|number| *number != 0)?;
-    let taken = ports.iter().any(|other| node_port(other) == number && other["protocol"] == port["protocol"]);
+    let number = ports
+        .iter()
+        .filter(|other| other["port"] == port["port"])
+        .map(node_port)
+        .find(|number| *number != 0)?;
+    let taken = ports
+        .iter()
+        .any(|other| node_port(other) == number && other["protocol"] == port["protocol"]);
     (!taken).then_some(number)
 }
 
@@ -111,12 +123,14 @@ async fn draw_port(
     allocations: &mut Allocations,
 ) -> Result<u64, Status> {
     let (first, last) = (u64::from(api.config.node_ports.0), u64::from(api.config.node_ports.1));
-    let start = first + u64::try_from((api.config.random)() % u128::from(last - first + 1)).unwrap_or(0);
+    let start =
+        first + u64::try_from((api.config.random)() % u128::from(last - first + 1)).unwrap_or(0);
     let snapshot = api.store.snapshot();
     for number in (start..=last).chain(first..start) {
         let key = port_key(number);
         let is_taken = allocations.contains(&key) || snapshot.get(key.as_bytes()).is_some();
-        if !is_taken && allocate_number(api, context, service, number, allocations).await?.is_none() {
+        if !is_taken && allocate_number(api, context, service, number, allocations).await?.is_none()
+        {
             return Ok(number);
         }
     }
@@ -160,11 +174,14 @@ mod tests {
         let check = |ports: Value, index: usize, expected: Option<u64>| {
             assert_eq!(of_other_protocol(ports.as_array().unwrap(), index), expected, "{ports}");
         };
-        let port =
-            |protocol: &str, port: u64, number: u64| json!({"protocol": protocol, "port": port, "nodePort": number});
+        let port = |protocol: &str, port: u64, number: u64| json!({"protocol": protocol, "port": port, "nodePort": number});
         check(json!([port("TCP", 53, 0), port("UDP", 53, 30_053)]), 0, Some(30_053));
         check(json!([port("TCP", 53, 0), port("UDP", 54, 30_053)]), 0, None);
         check(json!([port("TCP", 53, 0), port("UDP", 53, 0)]), 0, None);
-        check(json!([port("TCP", 53, 0), port("UDP", 53, 30_053), port("TCP", 54, 30_053)]), 0, None);
+        check(
+            json!([port("TCP", 53, 0), port("UDP", 53, 30_053), port("TCP", 54, 30_053)]),
+            0,
+            None,
+        );
     }
 }

@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 
 use api_json::{Value, json};
-use api_kinds::networking::cidr::{DEFAULT_SERVICE_RANGE, IpNet, POD_RANGES_ANNOTATION, nth, parse_all};
+use api_kinds::networking::cidr::{
+    DEFAULT_SERVICE_RANGE, IpNet, POD_RANGES_ANNOTATION, nth, parse_all,
+};
 use api_kinds::networking::service_cidr::SERVICE_CIDR;
 use api_kinds::path::has;
 use api_types::View;
@@ -25,9 +27,12 @@ pub(super) fn default_ranges(api: &Api) -> Vec<IpNet> {
 /// The ranges of all ServiceCIDRs that are not being deleted.
 pub(super) fn usable_ranges(api: &Api) -> Vec<IpNet> {
     let (snapshot, prefix) = (api.store.snapshot(), SERVICE_CIDR.key_prefix());
-    let all = snapshot.range(prefix.as_bytes(), None).filter_map(|entry| decode(&SERVICE_CIDR, entry).ok());
+    let all = snapshot
+        .range(prefix.as_bytes(), None)
+        .filter_map(|entry| decode(&SERVICE_CIDR, entry).ok());
     let usable = all.filter(|object| !has(&object["metadata"], "deletionTimestamp"));
-    let ranges: Vec<_> = usable.flat_map(|object| parse_all(ServiceCIDR::of(&object).spec().cidrs())).collect();
+    let ranges: Vec<_> =
+        usable.flat_map(|object| parse_all(ServiceCIDR::of(&object).spec().cidrs())).collect();
     if ranges.is_empty() { default_ranges(api) } else { ranges }
 }
 
@@ -42,11 +47,15 @@ pub(crate) fn default_service_cidr(api: &Api) -> Value {
     let (present, flagged) = (default_ranges(api), &api.config.service_ranges);
     let ranges = if flagged.starts_with(&present) { flagged } else { &present };
     if !ranges.starts_with(flagged) {
-        tracing::warn!(?ranges, "--service-cluster-ip-range is ignored: the ServiceCIDR kubernetes has other ranges");
+        tracing::warn!(
+            ?ranges,
+            "--service-cluster-ip-range is ignored: the ServiceCIDR kubernetes has other ranges"
+        );
     }
     let mut object = json!({"metadata": {"name": "kubernetes"}, "spec": {"cidrs": texts(ranges)}});
     if !api.config.pod_ranges.is_empty() {
-        object["metadata"]["annotations"][POD_RANGES_ANNOTATION] = texts(&api.config.pod_ranges).join(",").into();
+        object["metadata"]["annotations"][POD_RANGES_ANNOTATION] =
+            texts(&api.config.pod_ranges).join(",").into();
     }
     object
 }

@@ -16,7 +16,11 @@ const USER_CHARS_MAX: usize = 512;
 /// The user of a request, as the author of its write.
 pub(crate) fn author(context: &Context) -> Author {
     let user = &context.identity.user;
-    let user = if user.len() > USER_CHARS_MAX { user.chars().take(USER_CHARS_MAX).collect() } else { user.clone() };
+    let user = if user.len() > USER_CHARS_MAX {
+        user.chars().take(USER_CHARS_MAX).collect()
+    } else {
+        user.clone()
+    };
     Author { user, client: context.client.clone() }
 }
 
@@ -43,19 +47,36 @@ pub(crate) fn is_heartbeat(context: &Context, subresource: &str, new: &Value, ol
 
 impl Api {
     /// A write with its authors, if history is kept and every member can read that.
-    pub(crate) fn attributed(&self, command: Command, authors: impl FnOnce() -> Vec<Author>) -> Command {
-        self.with_attribution(command, || Attribution { authors: authors(), ..Attribution::default() })
+    pub(crate) fn attributed(
+        &self,
+        command: Command,
+        authors: impl FnOnce() -> Vec<Author>,
+    ) -> Command {
+        self.with_attribution(command, || Attribution {
+            authors: authors(),
+            ..Attribution::default()
+        })
     }
 
     /// Marks an update that leaves an object as people see it: the history leaves it out.
     pub fn as_heartbeat(&self, command: Command) -> Command {
-        self.with_attribution(command, || Attribution { is_heartbeat: true, ..Attribution::default() })
+        self.with_attribution(command, || Attribution {
+            is_heartbeat: true,
+            ..Attribution::default()
+        })
     }
 
-    fn with_attribution(&self, command: Command, attribution: impl FnOnce() -> Attribution) -> Command {
+    fn with_attribution(
+        &self,
+        command: Command,
+        attribution: impl FnOnce() -> Attribution,
+    ) -> Command {
         if !self.config.history.is_on() || !(self.config.all_keep_history)() {
             return command;
         }
-        Command::Attributed(Attribution { time_ms: self.now_us() / 1000, ..attribution() }, Box::new(command))
+        Command::Attributed(
+            Attribution { time_ms: self.now_us() / 1000, ..attribution() },
+            Box::new(command),
+        )
     }
 }

@@ -88,7 +88,10 @@ fn forms(entry: &Entry) -> &Forms {
 pub(crate) fn place<T: Any + Default + Send + Sync>(entry: &Entry, form: Form) -> Place<T> {
     let list = forms(entry).rare.get_or_insert_with(|| (Mutex::default(), RARE_FORMS_BYTES));
     let mut all = list.lock();
-    let known = all.iter().find(|(name, _)| *name == form).and_then(|(_, state)| state.clone().downcast().ok());
+    let known = all
+        .iter()
+        .find(|(name, _)| *name == form)
+        .and_then(|(_, state)| state.clone().downcast().ok());
     let state = known.unwrap_or_else(|| {
         if let Form::Converted(_, current) = form {
             all.retain(|(name, _)| !matches!(name, Form::Converted(_, definition) if *definition < current));
@@ -102,7 +105,11 @@ pub(crate) fn place<T: Any + Default + Send + Sync>(entry: &Entry, form: Form) -
 }
 
 /// A rare form. On a miss, `compute` returns it with its size in bytes.
-pub(crate) fn cached<T: Any + Send + Sync>(entry: &Entry, form: Form, compute: impl FnOnce() -> (T, usize)) -> Arc<T> {
+pub(crate) fn cached<T: Any + Send + Sync>(
+    entry: &Entry,
+    form: Form,
+    compute: impl FnOnce() -> (T, usize),
+) -> Arc<T> {
     place::<Slot<T>>(entry, form).state.get_or_insert_with(compute)
 }
 
@@ -155,12 +162,16 @@ pub(super) fn labels_of(entry: &Entry) -> Selectable<'_> {
     selectable(entry, &forms(entry).labels, Form::Labels, || {
         let json = entry.value_without_managed_fields();
         // The revision follows the metadata's brace.
-        let metadata = match entry.spliced().and_then(|spliced| json.get(spliced.range().start.checked_sub(1)?..)) {
+        let metadata = match entry
+            .spliced()
+            .and_then(|spliced| json.get(spliced.range().start.checked_sub(1)?..))
+        {
             Some(from) => Metadata::deserialize(&mut api_json::Deserializer::from_slice(from)),
             None => api_json::from_slice(&json).map(|head: LabelsOnly| head.metadata),
         };
         let labels = metadata.unwrap_or_default().labels;
-        let pairs = labels.iter().map(|(key, value)| (key.as_str(), value.as_str().unwrap_or_default()));
+        let pairs =
+            labels.iter().map(|(key, value)| (key.as_str(), value.as_str().unwrap_or_default()));
         StringList::of_pairs(pairs.collect())
     })
 }
@@ -212,7 +223,10 @@ pub(crate) fn decoded(entry: &Entry) -> Value {
 
 /// A form that is never evicted, because a request may read it of every object of the kind. `raft_state::store::derived_size`
 /// must count it. There is room for one type: `None` when another one has it.
-pub(crate) fn resident<T: Any + Send + Sync>(entry: &Entry, make: impl FnOnce() -> T) -> Option<&T> {
+pub(crate) fn resident<T: Any + Send + Sync>(
+    entry: &Entry,
+    make: impl FnOnce() -> T,
+) -> Option<&T> {
     let form = forms(entry).resident.get_or_init(|| Box::new(Box::new(OnceLock::<T>::new())));
     form.downcast_ref::<OnceLock<T>>().map(|form| form.get_or_init(make))
 }
@@ -239,7 +253,8 @@ pub(crate) fn json(kind: &Kind, entry: &Arc<Entry>) -> Bytes {
     if kind.stored_as.is_none() {
         return entry.bytes();
     }
-    let convert = || with_type_first(kind, &decode(kind, entry).unwrap_or_default()).to_string().into_bytes();
+    let convert =
+        || with_type_first(kind, &decode(kind, entry).unwrap_or_default()).to_string().into_bytes();
     shared_bytes(cached(entry, Form::Json(kind.schema), || {
         with_size(contain(Part::View, convert).unwrap_or_else(|_| entry.value().into_owned()))
     }))
@@ -249,7 +264,9 @@ pub(crate) fn json(kind: &Kind, entry: &Arc<Entry>) -> Bytes {
 pub(crate) fn message(kind: &'static Kind, entry: &Entry) -> Bytes {
     let encode = || {
         let object = decode(kind, entry).unwrap_or_default();
-        with_size(Schema::of(kind).map(|schema| protobuf::message(schema, &object)).unwrap_or_default())
+        with_size(
+            Schema::of(kind).map(|schema| protobuf::message(schema, &object)).unwrap_or_default(),
+        )
     };
     shared_bytes(match kind.stored_as {
         None => forms(entry).message.get_or_insert_with(encode),

@@ -35,7 +35,11 @@ pub(crate) fn encode(kind: &Kind, object: &Value) -> Result<EncodedObject, Statu
 }
 
 /// As [`encode`], for an object whose managedFields are already serialised.
-pub(crate) fn encode_with(kind: &Kind, object: &Value, managers: Option<&[u8]>) -> Result<EncodedObject, Status> {
+pub(crate) fn encode_with(
+    kind: &Kind,
+    object: &Value,
+    managers: Option<&[u8]>,
+) -> Result<EncodedObject, Status> {
     let beside = Undecoded { managers, spec: &[] };
     let Some(conversion) = &kind.stored_as else { return serialize(kind, object, beside) };
     let mut stored = object.clone();
@@ -45,18 +49,39 @@ pub(crate) fn encode_with(kind: &Kind, object: &Value, managers: Option<&[u8]>) 
     Ok(stored.served_as(serialize(kind, object, beside)?))
 }
 
-pub(super) fn serialize(kind: &Kind, object: &Value, beside: Undecoded<'_>) -> Result<EncodedObject, Status> {
+pub(super) fn serialize(
+    kind: &Kind,
+    object: &Value,
+    beside: Undecoded<'_>,
+) -> Result<EncodedObject, Status> {
     let encoded = serialize_unlimited(kind, object, beside)?;
-    if encoded.json.len() > OBJECT_BYTES_MAX { Err(Status::too_large(OBJECT_BYTES_MAX)) } else { Ok(encoded) }
+    if encoded.json.len() > OBJECT_BYTES_MAX {
+        Err(Status::too_large(OBJECT_BYTES_MAX))
+    } else {
+        Ok(encoded)
+    }
 }
 
 /// Serialises an object of any size. `kind`, `apiVersion` and `metadata` come first.
-pub(crate) fn serialize_unlimited(kind: &Kind, object: &Value, beside: Undecoded<'_>) -> Result<EncodedObject, Status> {
-    let metadata = object["metadata"].as_object().ok_or_else(|| Status::internal("an object without metadata"))?;
+pub(crate) fn serialize_unlimited(
+    kind: &Kind,
+    object: &Value,
+    beside: Undecoded<'_>,
+) -> Result<EncodedObject, Status> {
+    let metadata = object["metadata"]
+        .as_object()
+        .ok_or_else(|| Status::internal("an object without metadata"))?;
     let mut out = Vec::with_capacity(4096);
     let slash = if kind.group.is_empty() { "" } else { "/" };
-    for part in [r#"{"kind":""#, kind.kind, r#"","apiVersion":""#, kind.group, slash, kind.version, r#"","metadata":{"#]
-    {
+    for part in [
+        r#"{"kind":""#,
+        kind.kind,
+        r#"","apiVersion":""#,
+        kind.group,
+        slash,
+        kind.version,
+        r#"","metadata":{"#,
+    ] {
         out.extend_from_slice(part.as_bytes());
     }
     let splice_at = u32::try_from(out.len()).map_err(Status::internal)?;
@@ -141,8 +166,10 @@ pub(crate) fn decode(kind: &Kind, entry: &Entry) -> Result<Value, Status> {
 
 /// Prunes a converted object by its schema and adds zero values: versions differ in which empty fields they show.
 fn normalize(kind: &Kind, object: &mut Value) -> Result<(), Status> {
-    let schema = Schema::of(kind).ok_or_else(|| Status::internal(format!("no schema {}", kind.schema)))?;
-    check(schema, object, &[], FieldValidation::Ignore).map_err(|error| Status::internal(error.to_string()))?;
+    let schema =
+        Schema::of(kind).ok_or_else(|| Status::internal(format!("no schema {}", kind.schema)))?;
+    check(schema, object, &[], FieldValidation::Ignore)
+        .map_err(|error| Status::internal(error.to_string()))?;
     fill_zero_values(schema, object);
     Ok(())
 }

@@ -81,7 +81,8 @@ impl<T: Index> State<T> {
 
     fn reflects(&self, snapshot: &Snapshot) -> bool {
         let mut resources = T::PREFIXES.iter().zip(&self.entries);
-        !self.entries.is_empty() && resources.all(|(prefix, known)| snapshot.resource(prefix.as_bytes()).is_same(known))
+        !self.entries.is_empty()
+            && resources.all(|(prefix, known)| snapshot.resource(prefix.as_bytes()).is_same(known))
     }
 
     fn catch_up(&mut self, snapshot: &Snapshot) {

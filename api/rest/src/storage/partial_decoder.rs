@@ -76,16 +76,14 @@ mod tests {
     #[test]
     fn lists_are_left_out_and_nothing_else() {
         let object = json!({"a": [1, {"b": 2}], "c": {"d": "e", "f": [], "g": null}, "h": 1.5, "i": -1, "j": true, "k": "\u{e9}\""});
-        let partial =
-            json!({"a": null, "c": {"d": "e", "f": null, "g": null}, "h": 1.5, "i": -1, "j": true, "k": "\u{e9}\""});
+        let partial = json!({"a": null, "c": {"d": "e", "f": null, "g": null}, "h": 1.5, "i": -1, "j": true, "k": "\u{e9}\""});
         assert_eq!(decode_without_lists(object.to_string().as_bytes()), Some(partial));
         assert_eq!(decode_without_lists(b"{\"a\":"), None);
     }
 
     /// An object that has something wherever a selectable field of any kind may look.
     fn full() -> Value {
-        let mut object =
-            json!({"metadata": {"name": "n", "namespace": "s", "labels": {"l": "v"}, "managedFields": [{}]}});
+        let mut object = json!({"metadata": {"name": "n", "namespace": "s", "labels": {"l": "v"}, "managedFields": [{}]}});
         for (path, _) in registry::KINDS.iter().flat_map(|kind| kind.selectable) {
             let mut at = &mut object;
             for step in path.split('.') {

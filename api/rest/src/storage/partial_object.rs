@@ -43,7 +43,11 @@ impl<'a> PartialObject<'a> {
             rest.extend_from_slice(text.get().as_bytes());
         }
         let parts = [("metadata", of_metadata), ("spec", of_spec), ("status", status)];
-        let decoded = parts.into_iter().map(|(name, part)| (name, Value::Object(part))).collect::<Map>().into();
+        let decoded = parts
+            .into_iter()
+            .map(|(name, part)| (name, Value::Object(part)))
+            .collect::<Map>()
+            .into();
         Ok(Self { decoded, managers, spec: rest })
     }
 
@@ -106,13 +110,17 @@ mod tests {
                 json!({"name": "a", "managedFields": managers, "uid": "u"}),
                 json!({"a\"": "\u{e9}}", "nodeName": "", "b": [1]}),
             ),
-            (json!({"name": "a", "labels": {"managedFields": "x"}}), json!({"containers": [{"nodeName": "other"}]})),
+            (
+                json!({"name": "a", "labels": {"managedFields": "x"}}),
+                json!({"containers": [{"nodeName": "other"}]}),
+            ),
         ] {
             let mut whole = json!({"kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": spec, "status": {"phase": "Pending"}});
             let stored = whole.to_string();
             let partial = PartialObject::decode(stored.as_bytes(), &["nodeName"]).unwrap();
-            let encoded =
-                |part: &Value| api_json::from_slice::<Value>(&partial.encode(&POD, part).unwrap().json).unwrap();
+            let encoded = |part: &Value| {
+                api_json::from_slice::<Value>(&partial.encode(&POD, part).unwrap().json).unwrap()
+            };
             assert_eq!(encoded(&partial.decoded), whole);
             let mut part = partial.decoded.clone();
             for object in [&mut whole, &mut part] {

@@ -58,10 +58,15 @@ impl LazyIndex<PodsByNode> {
             && is_verbatim(node)
         {
             let keys = self.keys_at(snapshot, |index| {
-                let rows = index.0.range((Text::new(node), Arc::default())..).take_while(|(on, _)| on == node);
+                let rows = index
+                    .0
+                    .range((Text::new(node), Arc::default())..)
+                    .take_while(|(on, _)| on == node);
                 rows.map(|(_, key)| key.clone()).collect()
             });
-            let keys = keys.into_iter().filter(move |key| key.starts_with(prefix) && Some(&key[..]) > after);
+            let keys = keys
+                .into_iter()
+                .filter(move |key| key.starts_with(prefix) && Some(&key[..]) > after);
             return Box::new(keys.filter_map(|key| snapshot.get(&key)));
         }
         snapshot.range(prefix, after)

@@ -51,7 +51,9 @@ impl QuotaQueues {
             // One round trip for another master to learn of the last commit, and one for its proposal to arrive.
             for _ in 0..2 {
                 let read = store.read(ReadLevel::Linearizable, deadline).await;
-                read.map_err(|error| WriteError::OnSnapshot(Status::from_read_error(&error, None)))?;
+                read.map_err(|error| {
+                    WriteError::OnSnapshot(Status::from_read_error(&error, None))
+                })?;
             }
         }
         Ok(waited)
@@ -62,7 +64,10 @@ impl QuotaQueues {
     pub(crate) async fn yield_to_update(&self, store: &dyn Store, charges: &[Charge]) {
         let contended = |snapshot: &Snapshot| {
             let quota = snapshot.contended_quota()?;
-            charges.iter().any(|charge| *charge.key == *quota.key).then_some((quota.mod_revision, snapshot.revision()))
+            charges
+                .iter()
+                .any(|charge| *charge.key == *quota.key)
+                .then_some((quota.mod_revision, snapshot.revision()))
         };
         let Some((quota, mut seen)) = contended(&store.snapshot()) else { return };
         let until = {

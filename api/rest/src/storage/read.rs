@@ -24,21 +24,34 @@ pub(crate) async fn fresh(api: &Api, context: &Context, query: &Query) -> Result
 }
 
 /// Reads at an exact revision. The reservation covers the old versions.
-pub(crate) async fn past(api: &Api, context: &Context, read: PastRead) -> Result<(PastState, Reservation), Status> {
+pub(crate) async fn past(
+    api: &Api,
+    context: &Context,
+    read: PastRead,
+) -> Result<(PastState, Reservation), Status> {
     let revision = read.revision;
-    api.tenants.current().empty(Stage::Data).read_past(&*api.store, read, context.deadline).await.map_err(|error| {
-        match error {
-            PastError::Read(error @ ReadError::DeadlineExceeded { current }) if current >= revision => {
+    api.tenants
+        .current()
+        .empty(Stage::Data)
+        .read_past(&*api.store, read, context.deadline)
+        .await
+        .map_err(|error| match error {
+            PastError::Read(error @ ReadError::DeadlineExceeded { current })
+                if current >= revision =>
+            {
                 Status::from_read_error(&error, None)
             }
             PastError::Read(error) => Status::from_read_error(&error, Some(revision)),
             PastError::NoRoom(refusal) => refusal.into(),
-        }
-    })
+        })
 }
 
 /// As [`fresh`], whatever the query's `resourceVersionMatch`.
-pub(crate) async fn at_least(api: &Api, context: &Context, query: &Query) -> Result<Snapshot, Status> {
+pub(crate) async fn at_least(
+    api: &Api,
+    context: &Context,
+    query: &Query,
+) -> Result<Snapshot, Status> {
     let level = match revision(query)? {
         None if query.is_confirmed => return Ok(api.store.snapshot()),
         None => ReadLevel::Linearizable,
@@ -55,7 +68,9 @@ pub(crate) async fn at_least(api: &Api, context: &Context, query: &Query) -> Res
         None => context.deadline,
     };
     match tokio::time::timeout_at(deadline.into(), api.store.read(level, deadline)).await {
-        Ok(Ok(snapshot)) if requested.is_none() && !is_defined(context.kind, &snapshot) => Err(Status::no_such_path()),
+        Ok(Ok(snapshot)) if requested.is_none() && !is_defined(context.kind, &snapshot) => {
+            Err(Status::no_such_path())
+        }
         Ok(Ok(snapshot)) => Ok(snapshot),
         Ok(Err(error)) => Err(Status::from_read_error(&error, requested)),
         Err(_) => {

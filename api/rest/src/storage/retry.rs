@@ -66,7 +66,8 @@ where
             first.check(&*api.store)?;
         }
         let read = api.store.read(newer, context.deadline).await;
-        snapshot = read.map_err(|error| WriteError::Final(Status::from_read_error(&error, None)))?;
+        snapshot =
+            read.map_err(|error| WriteError::Final(Status::from_read_error(&error, None)))?;
         if let Some(first) = context.unconfirmed().filter(|_| asks) {
             first.confirm(&snapshot)?;
         }

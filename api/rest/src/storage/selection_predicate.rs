@@ -28,9 +28,14 @@ pub(crate) enum IndexedField {
 
 impl SelectionPredicate {
     /// Parses the selectors of a query.
-    pub(crate) fn parse(kind: &Kind, labels: Option<&str>, fields: Option<&str>) -> Result<Self, Status> {
+    pub(crate) fn parse(
+        kind: &Kind,
+        labels: Option<&str>,
+        fields: Option<&str>,
+    ) -> Result<Self, Status> {
         let labels = Selector::parse(labels.unwrap_or_default()).map_err(Status::bad_request)?;
-        let mut fields = api_kinds::selector::parse_fields(fields.unwrap_or_default()).map_err(Status::bad_request)?;
+        let mut fields = api_kinds::selector::parse_fields(fields.unwrap_or_default())
+            .map_err(Status::bad_request)?;
         for term in &mut fields {
             // Kubernetes takes the former name of a pod's node, and `status.podIPs` as a field that is always empty.
             match (kind.builtin_name(), term.field.as_str()) {
@@ -39,7 +44,9 @@ impl SelectionPredicate {
                 _ => {}
             }
             // As in Kubernetes, `metadata.namespace` is unknown for cluster-wide kinds with selectable fields of their own.
-            let everywhere = kind.namespaced() || kind.selectable.is_empty() || kind.builtin_name() == "IPAddress";
+            let everywhere = kind.namespaced()
+                || kind.selectable.is_empty()
+                || kind.builtin_name() == "IPAddress";
             let known = term.field == "metadata.name"
                 || (term.field == "metadata.namespace" && everywhere)
                 || kind.selectable.iter().any(|(name, _)| *name == term.field)
@@ -59,7 +66,11 @@ impl SelectionPredicate {
     /// The same, for one name only.
     #[must_use]
     pub(crate) fn named(mut self, name: &str) -> Self {
-        self.fields.push(FieldTerm { field: "metadata.name".to_owned(), value: name.to_owned(), equal: true });
+        self.fields.push(FieldTerm {
+            field: "metadata.name".to_owned(),
+            value: name.to_owned(),
+            equal: true,
+        });
         self
     }
 
@@ -68,9 +79,9 @@ impl SelectionPredicate {
         self.fields.iter().filter(|term| term.equal && !term.value.is_empty()).find_map(|term| {
             let field = match term.field.as_str() {
                 "metadata.name" => IndexedField::Name,
-                "spec.nodeName" if kind.stored_as.is_none() => {
-                    IndexedField::Selectable(kind.selectable.iter().position(|(name, _)| *name == term.field)?)
-                }
+                "spec.nodeName" if kind.stored_as.is_none() => IndexedField::Selectable(
+                    kind.selectable.iter().position(|(name, _)| *name == term.field)?,
+                ),
                 _ => return None,
             };
             Some((field, term.value.as_str()))
@@ -79,7 +90,10 @@ impl SelectionPredicate {
 
     /// The value that a field must have, if the selector names one.
     pub(crate) fn required(&self, field: &str) -> Option<&str> {
-        self.fields.iter().find(|term| term.equal && term.field == field).map(|term| term.value.as_str())
+        self.fields
+            .iter()
+            .find(|term| term.equal && term.field == field)
+            .map(|term| term.value.as_str())
     }
 
     /// Whether it matches an entry. Selectors of name and namespace read its key alone.
@@ -97,7 +111,8 @@ impl SelectionPredicate {
             }
         };
         let labels = LazyCell::new(|| labels_of(entry));
-        self.fields.iter().all(|term| field(term) == term.equal) && self.labels.matches(|key| labels.value_of(key))
+        self.fields.iter().all(|term| field(term) == term.equal)
+            && self.labels.matches(|key| labels.value_of(key))
     }
 }
 
@@ -113,8 +128,11 @@ fn custom_field(entry: &Entry, path: &str) -> String {
 /// The namespace and name in a key; the namespace is empty for cluster-wide kinds.
 pub(crate) fn address<'a>(kind: &Kind, key: &'a [u8]) -> (&'a str, &'a str) {
     // `/registry/<group>/<resource>/` comes first.
-    let rest =
-        key.splitn(5, |byte| *byte == b'/').nth(4).and_then(|rest| str::from_utf8(rest).ok()).unwrap_or_default();
+    let rest = key
+        .splitn(5, |byte| *byte == b'/')
+        .nth(4)
+        .and_then(|rest| str::from_utf8(rest).ok())
+        .unwrap_or_default();
     if kind.namespaced() { rest.split_once('/').unwrap_or(("", rest)) } else { ("", rest) }
 }
 
@@ -122,9 +140,16 @@ pub(crate) fn address<'a>(kind: &Kind, key: &'a [u8]) -> (&'a str, &'a str) {
 fn unknown_field(kind: &Kind, field: &str) -> String {
     match kind.builtin_name() {
         "Job" => format!("field label {field:?} not supported for Job"),
-        "ResourceSlice" => format!("field label not supported for {}, Kind=ResourceSlice: {field}", kind.api_version()),
-        name if matches!(name, "IPAddress" | "ReplicaSet") || (kind.selectable.is_empty() && !kind.is_custom()) => {
-            format!("{field:?} is not a known field selector: only \"metadata.name\", \"metadata.namespace\"")
+        "ResourceSlice" => format!(
+            "field label not supported for {}, Kind=ResourceSlice: {field}",
+            kind.api_version()
+        ),
+        name if matches!(name, "IPAddress" | "ReplicaSet")
+            || (kind.selectable.is_empty() && !kind.is_custom()) =>
+        {
+            format!(
+                "{field:?} is not a known field selector: only \"metadata.name\", \"metadata.namespace\""
+            )
         }
         _ => format!("field label not supported: {field}"),
     }

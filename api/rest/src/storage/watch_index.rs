@@ -43,7 +43,14 @@ impl WatchIndex {
         };
         *known = Arc::downgrade(&dispatcher);
         let (id, changed) = dispatcher.lock().insert(value);
-        Ok(Box::new(IndexedCursor { cursor, dispatcher, value: value.to_owned(), id, changed, position: after }))
+        Ok(Box::new(IndexedCursor {
+            cursor,
+            dispatcher,
+            value: value.to_owned(),
+            id,
+            changed,
+            position: after,
+        }))
     }
 }
 
@@ -86,14 +93,19 @@ impl Queues {
     fn insert(&mut self, value: &str) -> (u64, Arc<Notify>) {
         self.last_id += 1;
         let changed = Arc::<Notify>::default();
-        let queue = Queue { spans: [Span { after: 0, through: self.missed_through }].into(), changed: changed.clone() };
+        let queue = Queue {
+            spans: [Span { after: 0, through: self.missed_through }].into(),
+            changed: changed.clone(),
+        };
         self.by_value.entry(value.to_owned()).or_default().insert(self.last_id, queue);
         (self.last_id, changed)
     }
 
     fn push(&mut self, value: &str, revision: Revision) {
         let Some(queues) = self.by_value.get_mut(value) else { return };
-        queues.values_mut().for_each(|queue| queue.push(Span { after: revision - 1, through: revision }));
+        queues
+            .values_mut()
+            .for_each(|queue| queue.push(Span { after: revision - 1, through: revision }));
     }
 
     /// The first revisions above its position that a watch must read.
@@ -107,7 +119,10 @@ impl Queues {
     fn end(&mut self) {
         self.missed_through = Revision::MAX;
         let rest = Span { after: self.progress, through: Revision::MAX };
-        self.by_value.values_mut().flat_map(BTreeMap::values_mut).for_each(|queue| queue.push(rest));
+        self.by_value
+            .values_mut()
+            .flat_map(BTreeMap::values_mut)
+            .for_each(|queue| queue.push(rest));
     }
 
     fn has_ended(&self) -> bool {
@@ -123,16 +138,26 @@ impl Queues {
     }
 }
 
-fn start(store: &dyn Store, kind: &'static Kind, field: IndexedField) -> Result<Arc<Dispatcher>, WatchError> {
+fn start(
+    store: &dyn Store,
+    kind: &'static Kind,
+    field: IndexedField,
+) -> Result<Arc<Dispatcher>, WatchError> {
     let progress = store.snapshot().revision();
     let mut cursor = store.watch(kind.key_prefix().as_bytes(), progress)?;
     cursor.enable_progress();
-    let dispatcher = Arc::new(Mutex::new(Queues { progress, missed_through: progress, ..Queues::default() }));
+    let dispatcher =
+        Arc::new(Mutex::new(Queues { progress, missed_through: progress, ..Queues::default() }));
     tokio::spawn(dispatch(Arc::downgrade(&dispatcher), cursor, kind, field));
     Ok(dispatcher)
 }
 
-async fn dispatch(dispatcher: Weak<Dispatcher>, mut cursor: Box<dyn Cursor>, kind: &'static Kind, field: IndexedField) {
+async fn dispatch(
+    dispatcher: Weak<Dispatcher>,
+    mut cursor: Box<dyn Cursor>,
+    kind: &'static Kind,
+    field: IndexedField,
+) {
     loop {
         let batch = cursor.next(BATCH).await;
         let Some(dispatcher) = dispatcher.upgrade() else { return };
@@ -188,7 +213,10 @@ impl IndexedCursor {
             };
             if let Some(Span { after, through }) = unread {
                 self.cursor.skip_to(after);
-                return self.cursor.next(usize::try_from(through - after).unwrap_or(max).min(max)).await;
+                return self
+                    .cursor
+                    .next(usize::try_from(through - after).unwrap_or(max).min(max))
+                    .await;
             }
             self.cursor.skip_to(progress);
             if progress > self.position {

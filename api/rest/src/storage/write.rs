@@ -58,7 +58,8 @@ fn exemption(api: &Api, context: &Context) -> Option<Exemption> {
     if context.identity.node().is_some() {
         return Some(Exemption::Node);
     }
-    let everything = Attributes { verb: "*", group: "*", version: "*", plural: "*", ..Attributes::default() };
+    let everything =
+        Attributes { verb: "*", group: "*", version: "*", plural: "*", ..Attributes::default() };
     let is_full = api.store.memory_usage().is_some_and(MemoryUsage::is_full);
     (is_full && allowed(api, &context.identity, everything)).then_some(Exemption::Administrator)
 }
@@ -81,9 +82,9 @@ async fn commit_exempt(
     if let Some(write) = context.identified.as_ref().filter(|write| write.awaits(context.kind)) {
         return match commit(write.wrap(command)).await {
             // Another attempt was first, and the client gets its outcome; or the feature level has dropped.
-            Err(WriteError::Refused(Refusal::FALSE_PREMISE)) => {
-                Err(WriteError::OnSnapshot(Status::unavailable("the request id was not accepted; try again")))
-            }
+            Err(WriteError::Refused(Refusal::FALSE_PREMISE)) => Err(WriteError::OnSnapshot(
+                Status::unavailable("the request id was not accepted; try again"),
+            )),
             result => result.inspect(|_| write.set_committed()),
         };
     }
@@ -99,16 +100,23 @@ pub(crate) fn command(context: &Context, key: String, expect: Expect, action: Ac
 }
 
 /// Proposes a command on one object or several, and returns the revision of the first.
-pub(crate) async fn commit(store: &dyn Store, command: Command, deadline: Instant) -> Result<Revision, WriteError> {
+pub(crate) async fn commit(
+    store: &dyn Store,
+    command: Command,
+    deadline: Instant,
+) -> Result<Revision, WriteError> {
     first_revision(store.propose(vec![command], deadline).await)
 }
 
 fn first_revision(proposed: Result<Vec<Outcome>, ProposeError>) -> Result<Revision, WriteError> {
-    let outcomes = proposed.map_err(|error| WriteError::Final(Status::from_propose_error(&error)))?;
+    let outcomes =
+        proposed.map_err(|error| WriteError::Final(Status::from_propose_error(&error)))?;
     match outcomes.into_iter().next() {
         Some(Outcome::Done { revision }) => Ok(revision),
         Some(Outcome::Refused(refusal)) => Err(WriteError::Refused(refusal)),
-        other => Err(WriteError::Final(Status::internal(format!("unexpected outcome of a write: {other:?}")))),
+        other => Err(WriteError::Final(Status::internal(format!(
+            "unexpected outcome of a write: {other:?}"
+        )))),
     }
 }
 

@@ -53,7 +53,13 @@ pub(crate) async fn serve(
 }
 
 /// Binds a pod to a node. Refused when it is bound already, is being deleted, or has another uid.
-pub(crate) async fn bind(api: &Api, context: &Context, name: &str, uid: &str, node: &str) -> Result<Revision, Status> {
+pub(crate) async fn bind(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    uid: &str,
+    node: &str,
+) -> Result<Revision, Status> {
     let binding = typed!(Binding {
         api_version: "v1",
         kind: "Binding",
@@ -64,19 +70,32 @@ pub(crate) async fn bind(api: &Api, context: &Context, name: &str, uid: &str, no
 }
 
 /// Admits a Binding and carries it out. The change of the pod passes no admission of its own, as in Kubernetes.
-async fn apply_binding(api: &Api, context: &Context, name: &str, mut binding: Binding) -> Result<Revision, Status> {
-    admission::admit(api, &Request::subresource(context, Operation::Create, name, "binding"), binding.json_mut())
-        .await?;
+async fn apply_binding(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    mut binding: Binding,
+) -> Result<Revision, Status> {
+    admission::admit(
+        api,
+        &Request::subresource(context, Operation::Create, name, "binding"),
+        binding.json_mut(),
+    )
+    .await?;
     let binding = &binding;
     let once = |entry: Arc<Entry>| async move {
-        let encoded = encode_bound(api, context, name, binding, &entry).map_err(WriteError::OnSnapshot)?;
+        let encoded =
+            encode_bound(api, context, name, binding, &entry).map_err(WriteError::OnSnapshot)?;
         if context.dry_run {
             return Ok((entry.mod_revision, AnswerBasis::Snapshot));
         }
-        let revision = write::put(api, context, name, Expect::At(entry.mod_revision), &encoded).await?;
+        let revision =
+            write::put(api, context, name, Expect::At(entry.mod_revision), &encoded).await?;
         Ok((revision, AnswerBasis::Committed))
     };
-    retry::on_conflict(api, context, name, once).await.map_err(|error| error.status(context.kind, name))
+    retry::on_conflict(api, context, name, once)
+        .await
+        .map_err(|error| error.status(context.kind, name))
 }
 
 /// The stored pod with its Binding. Its containers, volumes and managedFields are not decoded.
@@ -91,8 +110,8 @@ fn encode_bound(
     let wanted = [PodSpec::NODE_NAME.name(), PodSpec::SCHEDULING_GATES.name()];
     let partial = PartialObject::decode(&stored, &wanted).map_err(Status::internal)?;
     let old = &partial.decoded;
-    let new =
-        bound(Pod::of(old), binding, api.now_us()).map_err(|why| Status::conflict_of("pods/binding", name, &why))?;
+    let new = bound(Pod::of(old), binding, api.now_us())
+        .map_err(|why| Status::conflict_of("pods/binding", name, &why))?;
     let causes = new_causes(new.json(), old, &mut |object| meta::validate(kind, object));
     if !causes.is_empty() {
         return Err(Status::invalid(kind, name, &kind.reported(causes, new.json(), Some(old))));
@@ -105,7 +124,9 @@ fn bound(old: &Pod, binding: &Binding, now_us: i64) -> Result<Pod, String> {
     let (name, uid) = (old.metadata().name(), binding.metadata().uid());
     let (stored_uid, node) = (old.metadata().uid(), old.spec().node_name());
     if !uid.is_empty() && stored_uid != uid {
-        return Err(format!("Precondition failed: UID in precondition: {uid}, UID in object meta: {stored_uid}"));
+        return Err(format!(
+            "Precondition failed: UID in precondition: {uid}, UID in object meta: {stored_uid}"
+        ));
     }
     if old.metadata().deletion_timestamp().is_present() {
         return Err(format!("pod {name} is being deleted, cannot be assigned to a host"));

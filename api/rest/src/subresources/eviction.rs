@@ -9,7 +9,9 @@ use api_kinds::selector::Selector;
 use api_kinds::{Cause, Reason};
 use api_types::core::{Pod, PodCondition, PodPhase};
 use api_types::meta::Condition;
-use api_types::policy::{Eviction, PodDisruptionBudget, PodDisruptionBudgetStatus, UnhealthyPodEvictionPolicyType};
+use api_types::policy::{
+    Eviction, PodDisruptionBudget, PodDisruptionBudgetStatus, UnhealthyPodEvictionPolicyType,
+};
 use api_types::{AnyCondition, ConditionStatus, Time, View, fill, typed};
 use axum::response::Response;
 use http::Method;
@@ -42,11 +44,14 @@ pub(super) async fn serve(
     if *method != Method::POST {
         return Err(Status::method_not_allowed());
     }
-    let (eviction, mut warnings) = decode::of_subresource::<Eviction>(context, EVICTION.schema, body)?;
+    let (eviction, mut warnings) =
+        decode::of_subresource::<Eviction>(context, EVICTION.schema, body)?;
     if eviction.metadata().name() != name {
         return Err(Status::bad_request("name in URL does not match name in Eviction object"));
     }
-    if eviction.delete_options().ignore_store_read_error_with_cluster_breaking_potential() == Some(true) {
+    if eviction.delete_options().ignore_store_read_error_with_cluster_breaking_potential()
+        == Some(true)
+    {
         let cause = Cause {
             reason: Reason::Invalid,
             field: "deleteOptions.ignoreStoreReadErrorWithClusterBreakingPotential".to_owned(),
@@ -63,30 +68,47 @@ pub(super) async fn serve(
 }
 
 /// Evicts a pod, or refuses with the reason.
-pub(crate) async fn evict(api: &Api, context: &Context, name: &str, options: &DeleteOptions) -> Result<(), Status> {
+pub(crate) async fn evict(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    options: &DeleteOptions,
+) -> Result<(), Status> {
     let mut attempt = 0;
     loop {
         attempt += 1;
         let read = api.store.read(ReadLevel::Linearizable, context.deadline).await;
         let snapshot = read.map_err(|error| Status::from_read_error(&error, None))?;
-        let entry = snapshot.get(context.key(name).as_bytes()).ok_or_else(|| Status::not_found(context.kind, name))?;
+        let entry = snapshot
+            .get(context.key(name).as_bytes())
+            .ok_or_else(|| Status::not_found(context.kind, name))?;
         let pod = Pod::from_json(codec::decode(context.kind, entry)?);
         let is_leaving = pod.metadata().deletion_timestamp().is_present();
         match pod.status().phase() {
             // A finished pod counts for no budget.
-            Some(PodPhase::Succeeded | PodPhase::Failed) => return delete_pod(api, context, name, options).await,
+            Some(PodPhase::Succeeded | PodPhase::Failed) => {
+                return delete_pod(api, context, name, options).await;
+            }
             _ if is_leaving => return delete_pod(api, context, name, options).await,
             // Neither does a pending one, at the revision at which it is pending.
             Some(PodPhase::Pending) => {
-                let outcome = delete_pod(api, context, name, &pinned(options, entry.mod_revision)).await;
+                let outcome =
+                    delete_pod(api, context, name, &pinned(options, entry.mod_revision)).await;
                 let is_asked = |wanted: &str| pod.metadata().uid() == wanted;
-                let has_moved = options.resource_version.is_none() && options.uid.as_deref().is_none_or(is_asked);
+                let has_moved = options.resource_version.is_none()
+                    && options.uid.as_deref().is_none_or(is_asked);
                 match outcome {
-                    Err(status) if status.reason == StatusReason::Conflict && has_moved && attempt < ATTEMPTS => {}
+                    Err(status)
+                        if status.reason == StatusReason::Conflict
+                            && has_moved
+                            && attempt < ATTEMPTS => {}
                     outcome => return outcome,
                 }
             }
-            _ => return by_budget(api, context, name, options, &snapshot, &pod, entry.mod_revision).await,
+            _ => {
+                return by_budget(api, context, name, options, &snapshot, &pod, entry.mod_revision)
+                    .await;
+            }
         }
     }
 }
@@ -111,8 +133,7 @@ async fn by_budget(
         [] => return delete_pod(api, context, name, options).await,
         [budget] => budget,
         _ => {
-            let message =
-                "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
+            let message = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
             return Err(Status::unknown(message));
         }
     };
@@ -120,16 +141,24 @@ async fn by_budget(
     if !pod.status().conditions().is_true("Ready") && allows_unready(budget) {
         // It takes nothing from the budget, at the revision at which it is not ready.
         return match delete_pod(api, context, name, &pinned(options, revision)).await {
-            Err(status) if status.reason == StatusReason::Conflict && options.resource_version.is_none() => {
+            Err(status)
+                if status.reason == StatusReason::Conflict
+                    && options.resource_version.is_none() =>
+            {
                 Err(being_processed(budget_name))
             }
             outcome => outcome,
         };
     }
-    let own = Context { kind: &POD_DISRUPTION_BUDGET, identity: Identity::api_server(), ..context.clone() };
+    let own = Context {
+        kind: &POD_DISRUPTION_BUDGET,
+        identity: Identity::api_server(),
+        ..context.clone()
+    };
     // A pod that is newer than its entry counts as a successor of the same name, and this master's clock may be behind.
     let since_us = api.now_us().max(pod.metadata().creation_timestamp().us().unwrap_or(i64::MIN));
-    let make = |budget: &Value| take(PodDisruptionBudget::of(budget), name, since_us).map(View::into_json);
+    let make =
+        |budget: &Value| take(PodDisruptionBudget::of(budget), name, since_us).map(View::into_json);
     for attempt in 1.. {
         let change = Change { subresource: "status", make: &make, tracked: false, is_patch: false };
         match update::run(api, &own, budget_name, change).await {
@@ -145,13 +174,19 @@ async fn by_budget(
 }
 
 /// The budgets that select a pod.
-fn budgets(snapshot: &Snapshot, context: &Context, pod: &Pod) -> Result<Vec<PodDisruptionBudget>, Status> {
+fn budgets(
+    snapshot: &Snapshot,
+    context: &Context,
+    pod: &Pod,
+) -> Result<Vec<PodDisruptionBudget>, Status> {
     let kind = &POD_DISRUPTION_BUDGET;
     let prefix = Context { kind, ..context.clone() }.prefix();
     let mut all = Vec::new();
     for entry in snapshot.range(prefix.as_bytes(), None) {
         let budget = PodDisruptionBudget::from_json(codec::decode(kind, entry)?);
-        if Selector::from_object(budget.spec().selector().json()).matches_json(pod.metadata().labels().json()) {
+        if Selector::from_object(budget.spec().selector().json())
+            .matches_json(pod.metadata().labels().json())
+        {
             all.push(budget);
         }
     }
@@ -161,7 +196,8 @@ fn budgets(snapshot: &Snapshot, context: &Context, pod: &Pod) -> Result<Vec<PodD
 /// Whether pods that are not ready may be evicted without being counted (`unhealthyPodEvictionPolicy`).
 fn allows_unready(budget: &PodDisruptionBudget) -> bool {
     let (healthy, wanted) = health(budget);
-    budget.spec().unhealthy_pod_eviction_policy() == Some(UnhealthyPodEvictionPolicyType::AlwaysAllow)
+    budget.spec().unhealthy_pod_eviction_policy()
+        == Some(UnhealthyPodEvictionPolicyType::AlwaysAllow)
         || (healthy >= wanted && wanted > 0)
 }
 
@@ -171,7 +207,11 @@ fn health(budget: &PodDisruptionBudget) -> (i64, i64) {
 }
 
 /// The budget with the pod among its disrupted ones, and one disruption less to allow.
-fn take(budget: &PodDisruptionBudget, pod: &str, now_us: i64) -> Result<PodDisruptionBudget, Status> {
+fn take(
+    budget: &PodDisruptionBudget,
+    pod: &str,
+    now_us: i64,
+) -> Result<PodDisruptionBudget, Status> {
     let (name, status) = (budget.metadata().name(), budget.status());
     if status.observed_generation().unwrap_or(0) < budget.metadata().generation().unwrap_or(0) {
         return Err(being_processed(name));
@@ -192,7 +232,8 @@ fn take(budget: &PodDisruptionBudget, pod: &str, now_us: i64) -> Result<PodDisru
     }
     let mut new = budget.clone();
     fill!(new, status: { disrupted_pods: { pod => Time::at(now_us) }, disruptions_allowed: allowed - 1 });
-    let conditions = new.status_mut().get_mut(PodDisruptionBudgetStatus::CONDITIONS).into_iter().flatten();
+    let conditions =
+        new.status_mut().get_mut(PodDisruptionBudgetStatus::CONDITIONS).into_iter().flatten();
     for condition in conditions.filter(|condition| allowed == 1 && condition.type_() == ALLOWED) {
         fill!(condition, status: ConditionStatus::False, reason: "InsufficientPods");
         condition.stamp_transition(None, now_us);
@@ -214,19 +255,26 @@ fn being_processed(budget: &str) -> Status {
 
 /// 429: the budget allows no disruption.
 fn exhausted(budget: &PodDisruptionBudget, name: &str) -> Status {
-    let is_explained =
-        |condition: &&Condition| condition.status() == Some(ConditionStatus::False) && !condition.message().is_empty();
+    let is_explained = |condition: &&Condition| {
+        condition.status() == Some(ConditionStatus::False) && !condition.message().is_empty()
+    };
     let condition = budget.status().conditions().condition(ALLOWED).filter(is_explained);
     let (healthy, wanted) = health(budget);
     let message = match condition.map(|condition| (condition.reason(), condition.message())) {
         Some(("SyncFailed", why)) => {
-            format!("The disruption budget {name} does not allow evicting pods currently because it failed sync: {why}")
+            format!(
+                "The disruption budget {name} does not allow evicting pods currently because it failed sync: {why}"
+            )
         }
         _ if healthy <= wanted => {
-            format!("The disruption budget {name} needs {wanted} healthy pods and has {healthy} currently")
+            format!(
+                "The disruption budget {name} needs {wanted} healthy pods and has {healthy} currently"
+            )
         }
         Some((reason, why)) => {
-            format!("The disruption budget {name} does not allow evicting pods currently ({reason}): {why}")
+            format!(
+                "The disruption budget {name} does not allow evicting pods currently ({reason}): {why}"
+            )
         }
         None => format!("The disruption budget {name} does not allow evicting pods currently"),
     };
@@ -234,7 +282,12 @@ fn exhausted(budget: &PodDisruptionBudget, name: &str) -> Status {
 }
 
 /// Deletes the pod, after a condition that gives the reason.
-async fn delete_pod(api: &Api, context: &Context, name: &str, options: &DeleteOptions) -> Result<(), Status> {
+async fn delete_pod(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    options: &DeleteOptions,
+) -> Result<(), Status> {
     let mut options = options.clone();
     if !context.dry_run {
         let now_us = api.now_us();

@@ -29,12 +29,22 @@ pub(super) async fn serve(
 }
 
 /// Sets the finalizers of a namespace's spec.
-pub(crate) async fn finalize(api: &Api, context: &Context, name: &str, finalizers: Value) -> Result<Written, Status> {
+pub(crate) async fn finalize(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    finalizers: Value,
+) -> Result<Written, Status> {
     let make = |old: &Value| {
         let mut new = Namespace::of(old).clone();
         new.spec_mut().set_finalizers(ListOf::<String>::of(&finalizers).to_vec());
         Ok(new.into_json())
     };
-    update::run(api, context, name, Change { subresource: "finalize", make: &make, tracked: false, is_patch: false })
-        .await
+    update::run(
+        api,
+        context,
+        name,
+        Change { subresource: "finalize", make: &make, tracked: false, is_patch: false },
+    )
+    .await
 }

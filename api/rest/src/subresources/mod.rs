@@ -46,6 +46,12 @@ pub(crate) async fn serve(
 
 /// The answer to a binding or an eviction that was carried out.
 pub(crate) fn created(warnings: &[String]) -> Response {
-    let status = typed!(meta::Status { kind: "Status", api_version: "v1", metadata: {}, status: "Success", code: 201 });
+    let status = typed!(meta::Status {
+        kind: "Status",
+        api_version: "v1",
+        metadata: {},
+        status: "Success",
+        code: 201
+    });
     crate::response::json(StatusCode::CREATED, status.json().to_string(), warnings)
 }

@@ -38,7 +38,8 @@ pub(super) async fn serve(
             let parsed = decode::object(&SCALE, body)?;
             let mut sent = parsed.value;
             decode::check_kind(&SCALE, &sent)?;
-            let warnings = decode::shape(&SCALE, &mut sent, &parsed.duplicates, context.validation)?;
+            let warnings =
+                decode::shape(&SCALE, &mut sent, &parsed.duplicates, context.validation)?;
             update::check_name_and_namespace(context, name, &sent)?;
             (ScaleChange::Replace(sent), warnings)
         }
@@ -55,27 +56,43 @@ pub(super) async fn serve(
 }
 
 /// Patches the Scale of a workload, for a controller.
-pub(crate) async fn patch_scale(api: &Api, context: &Context, name: &str, patch: Patch) -> Result<Written, Status> {
+pub(crate) async fn patch_scale(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    patch: Patch,
+) -> Result<Written, Status> {
     write(api, context, name, &ScaleChange::Patch(patch)).await
 }
 
-async fn write(api: &Api, context: &Context, name: &str, change: &ScaleChange) -> Result<Written, Status> {
+async fn write(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    change: &ScaleChange,
+) -> Result<Written, Status> {
     let dropped = parking_lot::Mutex::new(Vec::new());
     let make = |old: &Value| {
         let (new, warnings) = scaled(api, context, name, old, change)?;
         *dropped.lock() = warnings;
         Ok(new)
     };
-    let mut written =
-        update::run(api, context, name, Change { subresource: "scale", make: &make, tracked: true, is_patch: false })
-            .await?;
+    let mut written = update::run(
+        api,
+        context,
+        name,
+        Change { subresource: "scale", make: &make, tracked: true, is_patch: false },
+    )
+    .await?;
     written.warnings.splice(0..0, dropped.into_inner());
     Ok(written)
 }
 
 async fn read(api: &Api, context: &Context, name: &str, query: &Query) -> Result<Response, Status> {
     let snapshot = read::fresh(api, context, query).await?;
-    let entry = snapshot.get(context.key(name).as_bytes()).ok_or_else(|| Status::not_found(context.kind, name))?;
+    let entry = snapshot
+        .get(context.key(name).as_bytes())
+        .ok_or_else(|| Status::not_found(context.kind, name))?;
     let object = codec::decode(context.kind, &*custom::served(api, context, entry).await?)?;
     Ok(json(StatusCode::OK, shown(context, &object), &[]))
 }
@@ -99,15 +116,20 @@ fn scaled(
 ) -> Result<(Value, Vec<String>), Status> {
     let api_version = SCALE.api_version();
     let (manager, now_us) = (&context.manager, api.now_us());
-    let writer = Writer { manager, api_version: &api_version, subresource: "scale", now_us, reset: &[] };
+    let writer =
+        Writer { manager, api_version: &api_version, subresource: "scale", now_us, reset: &[] };
     let ty = context.object_type();
     let mut before = ty.scale_of(old);
     show_managers(old, ty.replicas_path(), &mut before);
     let (mut after, warnings) = match change {
         ScaleChange::Replace(sent) => (sent.clone(), Vec::new()),
-        ScaleChange::Patch(patch) => {
-            patch.apply_to((&SCALE).into(), &Builtin(decode::schema(&SCALE)?), context.validation, &before, &writer)?
-        }
+        ScaleChange::Patch(patch) => patch.apply_to(
+            (&SCALE).into(),
+            &Builtin(decode::schema(&SCALE)?),
+            context.validation,
+            &before,
+            &writer,
+        )?,
     };
     update::check_name_and_namespace(context, name, &after)?;
     if !matches!(change, ScaleChange::Patch(Patch::Apply { .. })) {

@@ -20,7 +20,10 @@ pub(super) async fn serve(
     form: Form,
 ) -> Result<Response, Status> {
     match *method {
-        Method::GET => get::serve(api, context, name, query, ResponseFormat { form, encoding: Encoding::Json }).await,
+        Method::GET => {
+            get::serve(api, context, name, query, ResponseFormat { form, encoding: Encoding::Json })
+                .await
+        }
         Method::PATCH => patch::serve(api, context, name, subresource, query, body, form).await,
         Method::PUT => {
             let (object, mut warnings) = decode::sent_object(context, body)?;

@@ -5,7 +5,9 @@ use api_kinds::core::node::NODE;
 use api_kinds::core::secret::SECRET;
 use api_kinds::pod::POD;
 use api_kinds::{Cause, FeatureGates, Gate, Kind, Reason};
-use api_types::authentication::{BoundObjectReference, TokenRequest, TokenRequestSpec, TokenRequestStatus};
+use api_types::authentication::{
+    BoundObjectReference, TokenRequest, TokenRequestSpec, TokenRequestStatus,
+};
 use api_types::core::Pod;
 use api_types::meta::{ObjectMeta, PartialObjectMetadata};
 use api_types::{Null, Time, View, fill, typed};
@@ -41,9 +43,13 @@ pub(super) async fn serve(
     if *method != Method::POST {
         return Err(Status::method_not_allowed());
     }
-    let (mut request, mut warnings) =
-        decode::of_subresource::<TokenRequest>(context, "io.k8s.api.authentication.v1.TokenRequest", body)?;
-    let snapshot = read::fresh(api, context, &Query { resource_version: None, ..query.clone() }).await?;
+    let (mut request, mut warnings) = decode::of_subresource::<TokenRequest>(
+        context,
+        "io.k8s.api.authentication.v1.TokenRequest",
+        body,
+    )?;
+    let snapshot =
+        read::fresh(api, context, &Query { resource_version: None, ..query.clone() }).await?;
     let account = reference(&look_up(&snapshot, context.kind, &context.namespace, name)?);
     fill!(request, api_version: format!("{GROUP}/v1"), kind: "TokenRequest");
     let admitted = Request::subresource(context, Operation::Create, name, "token");
@@ -80,8 +86,15 @@ pub(super) async fn serve(
     Ok(respond(StatusCode::CREATED, request.json().to_string(), &warnings))
 }
 
-fn look_up(snapshot: &Snapshot, kind: &'static Kind, namespace: &str, name: &str) -> Result<Value, Status> {
-    let entry = snapshot.get(kind.key(namespace, name).as_bytes()).ok_or_else(|| Status::not_found(kind, name))?;
+fn look_up(
+    snapshot: &Snapshot,
+    kind: &'static Kind,
+    namespace: &str,
+    name: &str,
+) -> Result<Value, Status> {
+    let entry = snapshot
+        .get(kind.key(namespace, name).as_bytes())
+        .ok_or_else(|| Status::not_found(kind, name))?;
     codec::decode(kind, entry)
 }
 
@@ -102,16 +115,23 @@ fn complete(
     for (field, wanted) in [(ObjectMeta::NAME, name), (ObjectMeta::NAMESPACE, &context.namespace)] {
         let given = request.metadata().get(field);
         if !given.is_empty() && given != wanted {
-            let message = format!("Invalid value: {given:?}: must match the service account {field} if specified");
+            let message = format!(
+                "Invalid value: {given:?}: must match the service account {field} if specified"
+            );
             return Err(invalid(name, vec![(format!("metadata.{field}"), message)]));
         }
         request.metadata_mut().set(field, wanted);
     }
     let given = request.metadata().uid();
-    if !given.is_empty() && given != uid && gates.enabled(Gate::TokenRequestServiceAccountUIDValidation) {
-        let why =
-            format!("the UID in the token request ({given}) does not match the UID of the service account ({uid})");
-        let message = format!("Operation cannot be fulfilled on TokenRequest.{GROUP} {name:?}: {why}");
+    if !given.is_empty()
+        && given != uid
+        && gates.enabled(Gate::TokenRequestServiceAccountUIDValidation)
+    {
+        let why = format!(
+            "the UID in the token request ({given}) does not match the UID of the service account ({uid})"
+        );
+        let message =
+            format!("Operation cannot be fulfilled on TokenRequest.{GROUP} {name:?}: {why}");
         return Err(Status::new(409, StatusReason::Conflict, message));
     }
     request.metadata_mut().set_uid(uid);
@@ -184,7 +204,9 @@ fn bind(
             return refuse(format!("node {node:?} requested a token not bound to a pod"));
         }
         Some(node) if runs_on != node => {
-            return refuse(format!("node {node:?} requested a token bound to a pod scheduled on a different node"));
+            return refuse(format!(
+                "node {node:?} requested a token bound to a pod scheduled on a different node"
+            ));
         }
         _ => {}
     }

@@ -53,9 +53,12 @@ impl Claims {
         let mut bound = Map::new();
         bound.insert("namespace".to_owned(), self.namespace.clone().into());
         let account = Some(self.account.clone());
-        for (name, reference) in
-            [("serviceaccount", &account), ("pod", &self.pod), ("secret", &self.secret), ("node", &self.node)]
-        {
+        for (name, reference) in [
+            ("serviceaccount", &account),
+            ("pod", &self.pod),
+            ("secret", &self.secret),
+            ("node", &self.node),
+        ] {
             if let Some(Reference { name: of, uid }) = reference {
                 bound.insert(name.to_owned(), json!({"name": of, "uid": uid}));
             }
@@ -100,7 +103,8 @@ mod tests {
 
     #[test]
     fn claims_come_back_as_they_were() {
-        let reference = |name: &str| Reference { name: name.to_owned(), uid: format!("uid-{name}") };
+        let reference =
+            |name: &str| Reference { name: name.to_owned(), uid: format!("uid-{name}") };
         let claims = Claims {
             issuer: "https://here".to_owned(),
             audiences: vec!["https://here".to_owned()],
@@ -117,7 +121,8 @@ mod tests {
         let written = claims.to_json();
         assert_eq!(written["sub"], "system:serviceaccount:default:robot");
         assert_eq!(Claims::read(&written), Some(claims));
-        for (field, other) in [("iss", json!(null)), ("sub", json!("admin")), ("exp", json!(null))] {
+        for (field, other) in [("iss", json!(null)), ("sub", json!("admin")), ("exp", json!(null))]
+        {
             let mut forged = written.clone();
             forged[field] = other;
             assert_eq!(Claims::read(&forged), None, "{field}");

@@ -42,8 +42,12 @@ impl Issuer {
     /// Tokens of the built-in issuer stay valid after another is configured.
     pub(crate) fn audiences_of(&self, issuer: &str) -> Option<Vec<String>> {
         let is_configured = self.urls.iter().any(|url| url == issuer);
-        let mut audiences = if is_configured || issuer == BUILT_IN { self.own_audiences() } else { return None };
-        if issuer == BUILT_IN && !is_configured && !audiences.iter().any(|audience| audience == BUILT_IN) {
+        let mut audiences =
+            if is_configured || issuer == BUILT_IN { self.own_audiences() } else { return None };
+        if issuer == BUILT_IN
+            && !is_configured
+            && !audiences.iter().any(|audience| audience == BUILT_IN)
+        {
             audiences.push(BUILT_IN.to_owned());
         }
         Some(audiences)
@@ -51,7 +55,9 @@ impl Issuer {
 
     /// Where others find the keys.
     pub(crate) fn jwks_uri(&self) -> String {
-        self.jwks_uri.clone().unwrap_or_else(|| format!("{}/openid/v1/jwks", self.url().trim_end_matches('/')))
+        self.jwks_uri
+            .clone()
+            .unwrap_or_else(|| format!("{}/openid/v1/jwks", self.url().trim_end_matches('/')))
     }
 }
 
@@ -61,7 +67,8 @@ mod tests {
 
     #[test]
     fn a_configured_issuer_takes_the_place_of_the_built_in_one() {
-        let text = |list: &[&str]| list.iter().map(|text| (*text).to_owned()).collect::<Vec<String>>();
+        let text =
+            |list: &[&str]| list.iter().map(|text| (*text).to_owned()).collect::<Vec<String>>();
         let plain = Issuer::default();
         assert_eq!(plain.of_new(true), plain.of_new(false));
         assert_eq!(plain.audiences_of(BUILT_IN), Some(text(&[BUILT_IN])));
@@ -69,10 +76,20 @@ mod tests {
         assert_eq!(plain.jwks_uri(), format!("{BUILT_IN}/openid/v1/jwks"));
 
         let named = Issuer { urls: text(&["https://a/", "https://b"]), ..Issuer::default() };
-        assert_eq!(named.of_new(true), ("https://a/".to_owned(), text(&["https://a/", "https://b"])));
-        assert_eq!(named.of_new(false), plain.of_new(true), "while there are masters that know no other");
+        assert_eq!(
+            named.of_new(true),
+            ("https://a/".to_owned(), text(&["https://a/", "https://b"]))
+        );
+        assert_eq!(
+            named.of_new(false),
+            plain.of_new(true),
+            "while there are masters that know no other"
+        );
         assert_eq!(named.audiences_of("https://b"), Some(text(&["https://a/", "https://b"])));
-        assert_eq!(named.audiences_of(BUILT_IN), Some(text(&["https://a/", "https://b", BUILT_IN])));
+        assert_eq!(
+            named.audiences_of(BUILT_IN),
+            Some(text(&["https://a/", "https://b", BUILT_IN]))
+        );
         assert_eq!(named.jwks_uri(), "https://a/openid/v1/jwks");
 
         let both = Issuer { audiences: text(&["api"]), ..named };

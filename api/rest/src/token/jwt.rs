@@ -9,10 +9,14 @@ use super::keys::{Algorithm, TokenKeys};
 /// Signs claims.
 pub(crate) fn sign(keys: &dyn TokenKeys, claims: &Value) -> String {
     // The header names the key, and is signed with the rest.
-    let (algorithm, id) = keys.signing_key().map_or((Algorithm::Es256, ""), |key| (key.algorithm, &key.id));
+    let (algorithm, id) =
+        keys.signing_key().map_or((Algorithm::Es256, ""), |key| (key.algorithm, &key.id));
     let header = json!({"alg": algorithm.name(), "kid": id});
-    let message =
-        format!("{}.{}", URL_SAFE_NO_PAD.encode(header.to_string()), URL_SAFE_NO_PAD.encode(claims.to_string()));
+    let message = format!(
+        "{}.{}",
+        URL_SAFE_NO_PAD.encode(header.to_string()),
+        URL_SAFE_NO_PAD.encode(claims.to_string())
+    );
     let signature = keys.sign(id, message.as_bytes());
     format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
@@ -32,7 +36,12 @@ impl<'a> Unverified<'a> {
         let (header, claims) = message.split_once('.')?;
         let decode = |part: &str| URL_SAFE_NO_PAD.decode(part).ok();
         let json = |part| api_json::from_slice(&decode(part)?).ok();
-        Some(Self { header: json(header)?, claims: json(claims)?, message, signature: decode(signature)? })
+        Some(Self {
+            header: json(header)?,
+            claims: json(claims)?,
+            message,
+            signature: decode(signature)?,
+        })
     }
 }
 

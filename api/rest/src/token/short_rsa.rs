@@ -29,7 +29,9 @@ pub fn verify(
     signature: &[u8],
 ) -> bool {
     let [modulus, exponent, number] = [modulus, exponent, signature].map(BigUint::from_bytes_be);
-    let is_key = MODULUS_BITS.contains(&modulus.bits()) && EXPONENT_BITS.contains(&exponent.bits()) && exponent.bit(0);
+    let is_key = MODULUS_BITS.contains(&modulus.bits())
+        && EXPONENT_BITS.contains(&exponent.bits())
+        && exponent.bit(0);
     let bits = modulus.bits() as usize;
     if !is_key || signature.len() != bits.div_ceil(8) || number >= modulus {
         return false;
@@ -37,7 +39,9 @@ pub fn verify(
     let (block, digest) = (number.modpow(&exponent, &modulus), digest::digest(hash, message));
     let expected = match padding {
         Padding::Pkcs1 => Some(pkcs1(hash, digest.as_ref(), signature.len())),
-        Padding::Pss => salt(hash, &block, bits - 1).map(|salt| pss(hash, digest.as_ref(), &salt, bits - 1)),
+        Padding::Pss => {
+            salt(hash, &block, bits - 1).map(|salt| pss(hash, digest.as_ref(), &salt, bits - 1))
+        }
     };
     expected.is_some_and(|expected| BigUint::from_bytes_be(&expected) == block)
 }
@@ -87,7 +91,8 @@ fn salt(hash: &'static Algorithm, block: &BigUint, bits: usize) -> Option<Vec<u8
 
 /// EMSA-PSS with a salt that fits.
 fn pss(hash: &'static Algorithm, digest: &[u8], salt: &[u8], bits: usize) -> Vec<u8> {
-    let (seed, length) = (digest::digest(hash, &[&[0; 8][..], digest, salt].concat()), bits.div_ceil(8));
+    let (seed, length) =
+        (digest::digest(hash, &[&[0; 8][..], digest, salt].concat()), bits.div_ceil(8));
     let data = [&vec![0; length - 2 * salt.len() - 2][..], &[1], salt].concat();
     let mut block = [&masked(hash, &data, seed.as_ref())[..], seed.as_ref(), &[0xbc]].concat();
     block[0] &= 0xff >> (8 * length - bits);
@@ -96,7 +101,8 @@ fn pss(hash: &'static Algorithm, digest: &[u8], salt: &[u8], bits: usize) -> Vec
 
 /// The data under the mask that MGF1 makes of a seed.
 fn masked(hash: &'static Algorithm, data: &[u8], seed: &[u8]) -> Vec<u8> {
-    let mask =
-        (0_u32..).flat_map(|counter| digest::digest(hash, &[seed, &counter.to_be_bytes()].concat()).as_ref().to_vec());
+    let mask = (0_u32..).flat_map(|counter| {
+        digest::digest(hash, &[seed, &counter.to_be_bytes()].concat()).as_ref().to_vec()
+    });
     data.iter().zip(mask).map(|(byte, mask)| byte ^ mask).collect()
 }

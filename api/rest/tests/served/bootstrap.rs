@@ -31,7 +31,11 @@ async fn an_address_without_its_service_is_released_by_the_next_manager() {
 
     let next = Server::over(server.store.clone(), server.store).await;
     assert_eq!(next.get(SERVICE).await.ok()["spec"]["clusterIP"], "10.96.0.1");
-    assert_ne!(next.get(CLAIM).await.ok()["metadata"]["uid"], before["metadata"]["uid"], "the claim is its own");
+    assert_ne!(
+        next.get(CLAIM).await.ok()["metadata"]["uid"],
+        before["metadata"]["uid"],
+        "the claim is its own"
+    );
 }
 
 #[tokio::test]
@@ -48,8 +52,14 @@ async fn bootstrap_objects_are_corrected_once() {
 
     server.keep().await.expect("nothing is in the way");
     let service = server.get(SERVICE).await.ok();
-    assert_eq!(service["metadata"]["labels"], json!({"component": "apiserver", "provider": "kubernetes"}));
-    assert_eq!((&service["spec"]["type"], &service["spec"]["selector"]), (&json!("ClusterIP"), &json!(null)));
+    assert_eq!(
+        service["metadata"]["labels"],
+        json!({"component": "apiserver", "provider": "kubernetes"})
+    );
+    assert_eq!(
+        (&service["spec"]["type"], &service["spec"]["selector"]),
+        (&json!("ClusterIP"), &json!(null))
+    );
     assert_eq!(
         service["spec"]["ports"],
         json!([{"name": "https", "port": 443, "protocol": "TCP", "targetPort": 6443}])
@@ -58,7 +68,11 @@ async fn bootstrap_objects_are_corrected_once() {
 
     let revision = server.store.snapshot().revision();
     server.keep().await.expect("nothing is in the way");
-    assert_eq!(server.store.snapshot().revision(), revision, "a write without a change calls for the next");
+    assert_eq!(
+        server.store.snapshot().revision(),
+        revision,
+        "a write without a change calls for the next"
+    );
 }
 
 #[tokio::test]

@@ -47,16 +47,21 @@ spec:
 ";
 
 async fn establish(server: Server) -> Server {
-    let crd = server.send(Method::POST, CRDS, &[("content-type", "application/yaml")], DEFINITION).await.ok();
+    let crd = server
+        .send(Method::POST, CRDS, &[("content-type", "application/yaml")], DEFINITION)
+        .await
+        .ok();
     assert_eq!(server.get(V1).await.code, 404);
-    let status =
-        json!({"acceptedNames": crd["spec"]["names"], "conditions": [{"type": "Established", "status": "True"}]});
+    let status = json!({"acceptedNames": crd["spec"]["names"], "conditions": [{"type": "Established", "status": "True"}]});
     server.patch(&format!("{CRD}/status"), MERGE, &json!({"status": status})).await.ok();
     server
 }
 
 async fn change_definition(server: &Server, changes: &[(&str, Value)]) {
-    let patch = changes.iter().map(|(path, value)| json!({"op": "add", "path": path, "value": value})).collect();
+    let patch = changes
+        .iter()
+        .map(|(path, value)| json!({"op": "add", "path": path, "value": value}))
+        .collect();
     server.patch(CRD, "application/json-patch+json", &patch).await.ok();
 }
 
@@ -74,15 +79,23 @@ async fn a_zero_in_a_schema_is_a_change_and_binds_the_status() {
     let server = establish(Server::new().await).await;
     let status = "/spec/versions/0/schema/openAPIV3Schema/properties/status";
     let size = format!("{status}/properties/size/maximum");
-    change_definition(&server, &[(&format!("{status}/properties"), json!({"size": {"type": "integer"}}))]).await;
+    change_definition(
+        &server,
+        &[(&format!("{status}/properties"), json!({"size": {"type": "integer"}}))],
+    )
+    .await;
     change_definition(&server, &[(&size, json!(0))]).await;
     assert_eq!(server.get(CRD).await.ok()["metadata"]["generation"], 3);
     create(&server, V1, "a", json!({"size": 0})).await.ok();
     assert_eq!(server.get(&format!("{V1}/a/scale")).await.ok()["spec"], json!({}));
-    let (_, _, message) =
-        server.patch(&format!("{V1}/a/status"), MERGE, &json!({"status": {"size": 1}})).await.refusal();
+    let (_, _, message) = server
+        .patch(&format!("{V1}/a/status"), MERGE, &json!({"status": {"size": 1}}))
+        .await
+        .refusal();
     assert!(
-        message.ends_with("status.size: Invalid value: 1: size in body should be less than or equal to 0"),
+        message.ends_with(
+            "status.size: Invalid value: 1: size in body should be less than or equal to 0"
+        ),
         "{message}"
     );
 }
@@ -105,7 +118,12 @@ async fn a_null_that_is_removed_loses_its_manager() {
 #[tokio::test]
 async fn objects_are_pruned_defaulted_and_validated() {
     let server = establish(Server::new().await).await;
-    assert!(server.get(&format!("{V1}/a")).await.headers["warning"].to_str().unwrap().contains("deprecated"));
+    assert!(
+        server.get(&format!("{V1}/a")).await.headers["warning"]
+            .to_str()
+            .unwrap()
+            .contains("deprecated")
+    );
     let created = create(&server, V1, "a", json!({"stray": 1})).await;
     assert_eq!(created.ok()["spec"], json!({"size": 1}));
     assert_eq!(
@@ -120,10 +138,16 @@ async fn objects_are_pruned_defaulted_and_validated() {
         r#"Service.example.com "b" is invalid: spec.size: Invalid value: 10: spec.size in body should be less than or equal to 9"#
     );
     for (name, code) in [("a", 422), ("b", 404)] {
-        assert_eq!(server.put(&format!("{V1}/{name}"), &json!({"metadata": {"name": name}})).await.code, code);
+        assert_eq!(
+            server.put(&format!("{V1}/{name}"), &json!({"metadata": {"name": name}})).await.code,
+            code
+        );
     }
     let a = format!("{V1}/a");
-    assert_eq!(server.patch(&a, "application/strategic-merge-patch+json", &json!({})).await.code, 415);
+    assert_eq!(
+        server.patch(&a, "application/strategic-merge-patch+json", &json!({})).await.code,
+        415
+    );
     assert_eq!(server.patch(&a, MERGE, &json!({"metadata": 1})).await.code, 422);
     assert_eq!(server.patch(&a, MERGE, &json!({})).await.ok(), created.ok());
     assert_eq!(server.get("/apis/com/v1/namespaces/default/services.example").await.code, 404);
@@ -132,28 +156,42 @@ async fn objects_are_pruned_defaulted_and_validated() {
 #[tokio::test]
 async fn status_and_scale_write_and_own_their_parts() {
     let server = establish(Server::new().await).await;
-    let config =
-        json!({"apiVersion": "example.com/v1", "kind": "Service", "metadata": {"name": "a"}, "spec": {"size": 2}});
-    let apply =
-        async || server.patch(&format!("{V1}/a?fieldManager=me"), "application/apply-patch+yaml", &config).await;
+    let config = json!({"apiVersion": "example.com/v1", "kind": "Service", "metadata": {"name": "a"}, "spec": {"size": 2}});
+    let apply = async || {
+        server
+            .patch(&format!("{V1}/a?fieldManager=me"), "application/apply-patch+yaml", &config)
+            .await
+    };
     apply().await.ok();
     let both = json!({"spec": {"size": 7}, "status": {"size": 1}});
     let object = server.patch(&format!("{V1}/a/status"), MERGE, &both).await.ok();
     assert_eq!(json!([object["spec"]["size"], object["metadata"]["generation"]]), json!([2, 1]));
     let scale = async |replicas: i64| {
-        server.patch(&format!("{V1}/a/scale"), MERGE, &json!({"spec": {"replicas": replicas}})).await
+        server
+            .patch(&format!("{V1}/a/scale"), MERGE, &json!({"spec": {"replicas": replicas}}))
+            .await
     };
     let scaled = scale(3).await.ok();
-    assert_eq!(json!([scaled["spec"], scaled["status"]]), json!([{"replicas": 3}, {"replicas": 1}]));
+    assert_eq!(
+        json!([scaled["spec"], scaled["status"]]),
+        json!([{"replicas": 3}, {"replicas": 1}])
+    );
     assert_eq!(scale(10).await.code, 422);
-    assert!(apply().await.refusal().2.ends_with("with subresource \"scale\" using example.com/v1: .spec.size"));
+    assert!(
+        apply()
+            .await
+            .refusal()
+            .2
+            .ends_with("with subresource \"scale\" using example.com/v1: .spec.size")
+    );
 }
 
 #[tokio::test]
 async fn long_lists_come_in_every_form() {
     let server = establish(Server::new().await).await;
     for size in 0..5 {
-        let metadata = json!({"name": format!("s{size}"), "annotations": {"long": "x".repeat(150_000)}});
+        let metadata =
+            json!({"name": format!("s{size}"), "annotations": {"long": "x".repeat(150_000)}});
         server
             .post(
                 V1,
@@ -168,16 +206,25 @@ async fn long_lists_come_in_every_form() {
         json!(["s4", 4])
     );
     assert_eq!(
-        list("application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1").await.ok()["items"][4]["metadata"]["name"],
+        list("application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1").await.ok()["items"]
+            [4]["metadata"]["name"],
         "s4"
     );
-    assert_eq!(list("application/vnd.kubernetes.protobuf,application/json").await.ok()["items"][4]["spec"]["size"], 4);
+    assert_eq!(
+        list("application/vnd.kubernetes.protobuf,application/json").await.ok()["items"][4]["spec"]
+            ["size"],
+        4
+    );
     assert_eq!(list("application/vnd.kubernetes.protobuf").await.code, 406);
     assert_eq!(
-        server.get(&format!("{V1}?fieldSelector=spec.color%3Dred")).await.ok()["items"][0]["metadata"]["name"],
+        server.get(&format!("{V1}?fieldSelector=spec.color%3Dred")).await.ok()["items"][0]["metadata"]
+            ["name"],
         "s3"
     );
-    assert_eq!(server.get(&format!("{V2}?limit=2")).await.ok()["metadata"]["remainingItemCount"], 3);
+    assert_eq!(
+        server.get(&format!("{V2}?limit=2")).await.ok()["metadata"]["remainingItemCount"],
+        3
+    );
 }
 
 #[tokio::test]
@@ -190,7 +237,10 @@ async fn a_changed_schema_ends_watches_and_applies_to_reads() {
     create(&server, V1, "b", json!({})).await.ok();
     change_definition(
         &server,
-        &[("/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/color/default", "red".into())],
+        &[(
+            "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/color/default",
+            "red".into(),
+        )],
     )
     .await;
     assert_eq!(watch.names(1).await, ["ADDED b"]);
@@ -203,26 +253,35 @@ async fn a_changed_schema_ends_watches_and_applies_to_reads() {
 fn convert(body: &[u8]) -> String {
     let mut review: Value = api_json::from_slice(body).unwrap();
     let request = review["request"].take();
-    let (from, to) =
-        if request["desiredAPIVersion"] == "example.com/v2" { ("size", "count") } else { ("count", "size") };
+    let (from, to) = if request["desiredAPIVersion"] == "example.com/v2" {
+        ("size", "count")
+    } else {
+        ("count", "size")
+    };
     let objects = request["objects"].as_array().unwrap().iter().cloned().map(|mut object| {
         object["apiVersion"] = request["desiredAPIVersion"].clone();
-        object["spec"] = object["spec"].get(from).map_or_else(|| json!({}), |size| json!({to: size}));
+        object["spec"] =
+            object["spec"].get(from).map_or_else(|| json!({}), |size| json!({to: size}));
         object["metadata"]["finalizers"] = json!(["example.com/ignored"]);
-        object["metadata"]["name"] = object["metadata"]["name"].as_str().unwrap().replace("bad", "worse").into();
+        object["metadata"]["name"] =
+            object["metadata"]["name"].as_str().unwrap().replace("bad", "worse").into();
         object
     });
-    review["response"] =
-        json!({"uid": request["uid"], "result": {"status": "Success"}, "convertedObjects": objects.collect::<Value>()});
+    review["response"] = json!({"uid": request["uid"], "result": {"status": "Success"}, "convertedObjects": objects.collect::<Value>()});
     review.to_string()
 }
 
 async fn converting(webhook: Router) -> Server {
     let first = Server::new().await;
     let dialer = Arc::new(api_rest::outbound::InProcess(webhook));
-    let server = establish(first.member(first.store.clone(), |config| config.dialer = dialer).await).await;
+    let server =
+        establish(first.member(first.store.clone(), |config| config.dialer = dialer).await).await;
     let webhook = json!({"clientConfig": {"url": "https://127.0.0.1/convert"}, "conversionReviewVersions": ["v1"]});
-    change_definition(&server, &[("/spec/conversion", json!({"strategy": "Webhook", "webhook": webhook}))]).await;
+    change_definition(
+        &server,
+        &[("/spec/conversion", json!({"strategy": "Webhook", "webhook": webhook}))],
+    )
+    .await;
     server
 }
 
@@ -312,10 +371,21 @@ async fn ownership_is_carried_through_a_conversion() {
     let conflict = apply(&server, "v2", "two", json!({"count": 3})).await.refusal().2;
     assert!(conflict.ends_with(r#"conflict with "one": .spec.size"#), "{conflict}");
     apply(&server, "v2", "two", json!({"count": 2})).await.ok();
-    assert_eq!(apply(&server, "v1", "one", json!({})).await.ok()["spec"]["size"], 2, "the other still owns it");
-    assert_eq!(apply(&server, "v1", "two", json!({})).await.ok()["spec"]["size"], 1, "back to the default");
+    assert_eq!(
+        apply(&server, "v1", "one", json!({})).await.ok()["spec"]["size"],
+        2,
+        "the other still owns it"
+    );
+    assert_eq!(
+        apply(&server, "v1", "two", json!({})).await.ok()["spec"]["size"],
+        1,
+        "back to the default"
+    );
     apply(&server, "v1", "one", json!({"size": 4})).await.ok();
-    server.patch(&format!("{V2}/a?fieldManager=three"), MERGE, &json!({"spec": {"count": 5}})).await.ok();
+    server
+        .patch(&format!("{V2}/a?fieldManager=three"), MERGE, &json!({"spec": {"count": 5}}))
+        .await
+        .ok();
     let conflict = apply(&server, "v1", "one", json!({"size": 4})).await.refusal().2;
     assert!(conflict.ends_with(r#""three" using example.com/v2: .spec.count"#), "{conflict}");
 }
@@ -326,7 +396,13 @@ async fn ownership_follows_a_schema_that_becomes_atomic() {
     apply(&server, "v1", "one", json!({"color": "red"})).await.ok();
     let at = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/x-kubernetes-map-type";
     change_definition(&server, &[(at, json!("atomic"))]).await;
-    assert!(apply(&server, "v1", "two", json!({"size": 2})).await.refusal().2.ends_with(r#""one": .spec"#));
+    assert!(
+        apply(&server, "v1", "two", json!({"size": 2}))
+            .await
+            .refusal()
+            .2
+            .ends_with(r#""one": .spec"#)
+    );
 }
 
 #[tokio::test]
@@ -336,14 +412,25 @@ async fn an_object_that_is_applied_empty_stays() {
     let path = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/x-kubernetes-preserve-unknown-fields";
     change_definition(&server, &[(path, true.into())]).await;
     apply(&server, "v2", "one", json!({"policy": {"automated": {"heal": true}}})).await.ok();
-    assert_eq!(apply(&server, "v2", "one", emptied.clone()).await.ok()["spec"]["policy"], emptied["policy"]);
+    assert_eq!(
+        apply(&server, "v2", "one", emptied.clone()).await.ok()["spec"]["policy"],
+        emptied["policy"]
+    );
 }
 
 #[tokio::test]
 async fn a_placeholder_does_not_replace_a_ca_bundle() {
     let server = converting(Router::new()).await;
-    let patch = json!({"spec": {"conversion": {"webhook": {"clientConfig": {"caBundle": "Cg=="}}}}});
-    assert!(server.patch(CRD, MERGE, &patch).await.refusal().2.ends_with("unable to parse bytes as PEM block"));
+    let patch =
+        json!({"spec": {"conversion": {"webhook": {"clientConfig": {"caBundle": "Cg=="}}}}});
+    assert!(
+        server
+            .patch(CRD, MERGE, &patch)
+            .await
+            .refusal()
+            .2
+            .ends_with("unable to parse bytes as PEM block")
+    );
 }
 
 #[tokio::test]
@@ -366,7 +453,13 @@ async fn a_webhook_converts_between_versions() {
     assert_eq!(watch.next().await.unwrap()["object"], created);
     assert!(created["metadata"]["finalizers"].is_null());
     assert_eq!(stored(&server, "c").unwrap()["spec"], json!({"size": 3}));
-    assert!(create(&server, V2, "bad", json!({})).await.refusal().2.ends_with("must have the same name: bad != worse"));
+    assert!(
+        create(&server, V2, "bad", json!({}))
+            .await
+            .refusal()
+            .2
+            .ends_with("must have the same name: bad != worse")
+    );
 
     change_definition(
         &server,
@@ -374,7 +467,11 @@ async fn a_webhook_converts_between_versions() {
     )
     .await;
     server.patch(&format!("{V1}/a"), MERGE, &json!({})).await.ok();
-    assert_eq!(stored(&server, "a").unwrap()["spec"], json!({"count": 2}), "an empty patch migrates");
+    assert_eq!(
+        stored(&server, "a").unwrap()["spec"],
+        json!({"count": 2}),
+        "an empty patch migrates"
+    );
 }
 
 #[tokio::test]
@@ -392,13 +489,26 @@ async fn a_member_that_lags_finds_a_new_kind() {
 async fn documents_follow_the_definition_to_its_deletion() {
     let server = establish(Server::new().await).await;
     assert_eq!(server.get("/apis/example.com").await.ok()["preferredVersion"]["version"], "v2");
-    assert_eq!(server.get("/apis/example.com/v1").await.ok()["resources"][0]["shortNames"], json!(["sv"]));
-    let url =
-        async || server.get("/openapi/v3").await.ok()["paths"]["apis/example.com/v1"]["serverRelativeURL"].clone();
+    assert_eq!(
+        server.get("/apis/example.com/v1").await.ok()["resources"][0]["shortNames"],
+        json!(["sv"])
+    );
+    let url = async || {
+        server.get("/openapi/v3").await.ok()["paths"]["apis/example.com/v1"]["serverRelativeURL"]
+            .clone()
+    };
     let first = url().await;
-    let size = |schemas: &Value| schemas["com.example.v1.Service"]["properties"]["spec"]["properties"]["size"].clone();
-    assert_eq!(size(&server.get(first.as_str().unwrap()).await.ok()["components"]["schemas"])["default"], 1);
-    assert_eq!(size(&server.get("/openapi/v2").await.ok()["definitions"]), json!({"type": "integer", "maximum": 9}));
+    let size = |schemas: &Value| {
+        schemas["com.example.v1.Service"]["properties"]["spec"]["properties"]["size"].clone()
+    };
+    assert_eq!(
+        size(&server.get(first.as_str().unwrap()).await.ok()["components"]["schemas"])["default"],
+        1
+    );
+    assert_eq!(
+        size(&server.get("/openapi/v2").await.ok()["definitions"]),
+        json!({"type": "integer", "maximum": 9})
+    );
     change_definition(&server, &[("/spec/versions/1/served", false.into())]).await;
     assert_ne!(url().await, first);
     assert_eq!(server.get(V2).await.code, 404);
@@ -438,10 +548,15 @@ async fn a_creation_that_races_with_the_deletion_is_taken_back() {
 #[tokio::test]
 async fn a_bookmark_in_a_table_has_a_row() {
     let server = establish(Server::new().await).await;
-    let path =
-        format!("{V1}?watch=true&sendInitialEvents=true&allowWatchBookmarks=true&resourceVersionMatch=NotOlderThan");
-    let answer =
-        server.open(Method::GET, &path, &[("accept", "application/json;as=Table;g=meta.k8s.io;v=v1")], "").await;
+    let path = format!(
+        "{V1}?watch=true&sendInitialEvents=true&allowWatchBookmarks=true&resourceVersionMatch=NotOlderThan"
+    );
+    let answer = server
+        .open(Method::GET, &path, &[("accept", "application/json;as=Table;g=meta.k8s.io;v=v1")], "")
+        .await;
     let event = Watch::of(answer.into_body(), Duration::from_secs(5)).next().await.unwrap();
-    assert_eq!(event["object"]["rows"][0]["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
+    assert_eq!(
+        event["object"]["rows"][0]["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"],
+        "true"
+    );
 }

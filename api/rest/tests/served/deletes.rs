@@ -24,7 +24,13 @@ async fn a_body_stands_for_all_options_of_a_delete() {
         ("dryRun=Some", "", 422, true, json!(null)),
         ("dryRun=Some", "{}", 200, false, json!(null)),
         ("propagationPolicy=Maybe", "", 422, true, json!(null)),
-        ("propagationPolicy=Maybe", r#"{"propagationPolicy":"Background"}"#, 200, false, json!(null)),
+        (
+            "propagationPolicy=Maybe",
+            r#"{"propagationPolicy":"Background"}"#,
+            200,
+            false,
+            json!(null),
+        ),
         ("gracePeriodSeconds=x", "", 400, true, json!(null)),
         ("", r#"{"gracePeriodSeconds":"5"}"#, 400, true, json!(null)),
     ];
@@ -42,7 +48,8 @@ async fn a_body_stands_for_all_options_of_a_delete() {
             assert_eq!(answer.code, code, "{path} {body}: {:?}", answer.body);
             let left = server.get(&format!("{MAPS}/{name}")).await;
             assert_eq!(left.code == 200, stays, "{path} {body}");
-            let found = if stays { left.ok()["metadata"]["finalizers"].clone() } else { Value::Null };
+            let found =
+                if stays { left.ok()["metadata"]["finalizers"].clone() } else { Value::Null };
             assert_eq!(found, finalizers, "{path} {body}");
         }
     }
@@ -59,7 +66,10 @@ async fn job_deletion_orphans_pods_unless_it_has_a_policy() {
         ("c", json!({"propagationPolicy": "Foreground"}), json!(["foregroundDeletion"]), 0),
         ("d", json!({"propagationPolicy": "Background"}), json!(null), 0),
     ] {
-        server.post(JOBS, &json!({"metadata": {"name": name}, "spec": {"template": {"spec": pod}}})).await.ok();
+        server
+            .post(JOBS, &json!({"metadata": {"name": name}, "spec": {"template": {"spec": pod}}}))
+            .await
+            .ok();
         let answer = server.delete(&format!("{JOBS}/{name}"), &options).await;
         assert_eq!(answer.headers.get_all("warning").iter().count(), warnings, "{name}");
         assert_eq!(answer.ok()["metadata"]["finalizers"], finalizers, "{name}");
@@ -70,7 +80,13 @@ async fn job_deletion_orphans_pods_unless_it_has_a_policy() {
 async fn a_pod_that_goes_at_once_is_seen_terminating() {
     const PODS: &str = "/api/v1/namespaces/default/pods";
     let server = Server::new().await;
-    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await.ok();
+    server
+        .post(
+            "/api/v1/namespaces/default/serviceaccounts",
+            &json!({"metadata": {"name": "default"}}),
+        )
+        .await
+        .ok();
     let mut watch = server.watch(&format!("{PODS}?watch=1")).await;
     for (node, options) in [("", json!({})), ("n1", json!({"gracePeriodSeconds": 0}))] {
         let spec = json!({"nodeName": node, "containers": [{"name": "c", "image": "i"}]});
@@ -79,9 +95,14 @@ async fn a_pod_that_goes_at_once_is_seen_terminating() {
         let response = server.delete(&format!("{PODS}/p"), &options).await.ok();
         let events = [watch.next().await.unwrap(), watch.next().await.unwrap()];
         assert_eq!([&events[0]["type"], &events[1]["type"]], ["MODIFIED", "DELETED"]);
-        for metadata in [&events[0]["object"], &events[1]["object"], &response].map(|pod| &pod["metadata"]) {
+        for metadata in
+            [&events[0]["object"], &events[1]["object"], &response].map(|pod| &pod["metadata"])
+        {
             assert!(metadata["deletionTimestamp"].is_string());
-            assert_eq!(json!([metadata["deletionGracePeriodSeconds"], metadata["generation"]]), json!([0, 2]));
+            assert_eq!(
+                json!([metadata["deletionGracePeriodSeconds"], metadata["generation"]]),
+                json!([0, 2])
+            );
         }
     }
 }
@@ -103,6 +124,10 @@ async fn an_event_never_waits_for_the_garbage_collector() {
         server.post("/api/v1/namespaces/default/events", &event).await.ok();
         let path = format!("/{group}/v1/namespaces/default/events/e");
         server.delete(&path, &json!({"propagationPolicy": policy})).await.ok();
-        assert_eq!(server.get("/api/v1/namespaces/default/events").await.ok()["items"], json!([]), "{policy}");
+        assert_eq!(
+            server.get("/api/v1/namespaces/default/events").await.ok()["items"],
+            json!([]),
+            "{policy}"
+        );
     }
 }

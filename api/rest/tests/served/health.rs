@@ -16,8 +16,18 @@ async fn a_member_is_ready_after_the_bootstrap() {
     for name in ["default", "kube-system", "kube-public", "kube-node-lease"] {
         server.post(namespaces, &json!({"metadata": {"name": name}})).await;
     }
-    assert_eq!(ready().await.code, StatusCode::INTERNAL_SERVER_ERROR, "pods have no account to run as");
-    server.post(&format!("{namespaces}/default/serviceaccounts"), &json!({"metadata": {"name": "default"}})).await.ok();
+    assert_eq!(
+        ready().await.code,
+        StatusCode::INTERNAL_SERVER_ERROR,
+        "pods have no account to run as"
+    );
+    server
+        .post(
+            &format!("{namespaces}/default/serviceaccounts"),
+            &json!({"metadata": {"name": "default"}}),
+        )
+        .await
+        .ok();
     assert_eq!(ready().await.code, StatusCode::OK);
     // What is deleted later comes back, and nobody stops serving for it.
     server.delete(&format!("{namespaces}/default/serviceaccounts/default"), &json!({})).await.ok();
@@ -38,6 +48,7 @@ async fn checks_have_kube_apiservers_names_and_can_be_excluded() {
     assert!(code == 200 && page.contains("[+]log ok\n[+]etcd excluded: ok\n"), "{page}");
     let page = ask("/readyz").await.1;
     let failing = page.lines().filter_map(|line| line.strip_prefix("[-]")?.split(' ').next());
-    let excluded: Vec<_> = failing.map(|check| format!("exclude={}", check.replace('/', "%2F"))).collect();
+    let excluded: Vec<_> =
+        failing.map(|check| format!("exclude={}", check.replace('/', "%2F"))).collect();
     assert_eq!(ask(&format!("/readyz?{}", excluded.join("&"))).await, (200, "ok".to_owned()));
 }

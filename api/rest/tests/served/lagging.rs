@@ -113,25 +113,39 @@ async fn a_quorum_confirms_only_answers_without_a_write() {
 async fn an_administrators_write_is_not_admitted_by_an_old_state() {
     let namespace = "/api/v1/namespaces/default";
     let quota = json!({"metadata": {"name": "q"}, "status": {"hard": {"pods": "0"}, "used": {"pods": "0"}}});
-    let label = json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}});
-    let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    let label =
+        json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}});
+    let pod =
+        json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
     for (path, patch, refusal) in
         [("/resourcequotas/q/status", quota, "exceeded quota"), ("", label, "violates PodSecurity")]
     {
         for has_just_started in [true, false] {
             let store = Solo::new();
-            let (server, follower) =
-                (Server::over(store.clone(), store.clone()).await, FollowerStore::of(store.clone()));
+            let (server, follower) = (
+                Server::over(store.clone(), store.clone()).await,
+                FollowerStore::of(store.clone()),
+            );
             let lagging = server.member(follower.clone(), |_| {}).await;
-            server.post(&format!("{namespace}/serviceaccounts"), &json!({"metadata": {"name": "default"}})).await.ok();
+            server
+                .post(
+                    &format!("{namespace}/serviceaccounts"),
+                    &json!({"metadata": {"name": "default"}}),
+                )
+                .await
+                .ok();
             if !has_just_started {
                 lagging.post(MAPS, &json!({"metadata": {"name": "earlier"}})).await.ok();
                 tokio::time::advance(Duration::from_millis(500)).await;
             }
             follower.lag_at(store.snapshot());
-            server.post(&format!("{namespace}/resourcequotas"), &json!({"metadata": {"name": "q"}})).await.ok();
+            server
+                .post(&format!("{namespace}/resourcequotas"), &json!({"metadata": {"name": "q"}}))
+                .await
+                .ok();
             server.patch(&format!("{namespace}{path}"), MERGE, &patch).await.ok();
-            let (code, _, message) = lagging.post(&format!("{namespace}/pods"), &pod).await.refusal();
+            let (code, _, message) =
+                lagging.post(&format!("{namespace}/pods"), &pod).await.refusal();
             assert!(code == 403 && message.contains(refusal), "{code} {message}");
         }
     }

@@ -22,8 +22,7 @@ const REVIEWS: &str = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
 /// A server at which the group `tenants` may do everything.
 async fn with_tenants() -> Server {
     let server = Server::new().await;
-    let role =
-        json!({"metadata": {"name": "all"}, "rules": [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}]});
+    let role = json!({"metadata": {"name": "all"}, "rules": [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}]});
     let binding = json!({"metadata": {"name": "all"}, "roleRef": {"kind": "ClusterRole", "name": "all"},
         "subjects": [{"kind": "Group", "name": "tenants"}]});
     server.post("/apis/rbac.authorization.k8s.io/v1/clusterroles", &role).await.ok();
@@ -65,7 +64,10 @@ fn ask(
 }
 
 async fn code_of(server: &Server, user: &str) -> u16 {
-    ask(server, user, Method::GET, "/api/v1/namespaces/default", Body::empty()).await.status().as_u16()
+    ask(server, user, Method::GET, "/api/v1/namespaces/default", Body::empty())
+        .await
+        .status()
+        .as_u16()
 }
 
 fn unfinished(bytes: Bytes) -> Body {
@@ -79,15 +81,26 @@ fn large_map(name: &str) -> Value {
 #[tokio::test]
 async fn the_largest_times_are_refused_or_cut() {
     let server = Server::new().await;
-    assert_eq!(server.get("/api?timeout=10000000000000000000s10000000000000000000s").await.code, 400);
-    let mut watch = server.watch(&format!("/api/v1/namespaces?watch=1&timeoutSeconds={}", u64::MAX)).await;
+    assert_eq!(
+        server.get("/api?timeout=10000000000000000000s10000000000000000000s").await.code,
+        400
+    );
+    let mut watch =
+        server.watch(&format!("/api/v1/namespaces?watch=1&timeoutSeconds={}", u64::MAX)).await;
     assert_eq!(watch.names(1).await, ["ADDED default"]);
-    let pod =
-        json!({"metadata": {"name": "p"}, "spec": {"nodeName": "n", "containers": [{"name": "c", "image": "i"}]}});
-    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await.ok();
+    let pod = json!({"metadata": {"name": "p"}, "spec": {"nodeName": "n", "containers": [{"name": "c", "image": "i"}]}});
+    server
+        .post(
+            "/api/v1/namespaces/default/serviceaccounts",
+            &json!({"metadata": {"name": "default"}}),
+        )
+        .await
+        .ok();
     server.post("/api/v1/namespaces/default/pods", &pod).await.ok();
-    let deleted =
-        server.delete("/api/v1/namespaces/default/pods/p", &json!({"gracePeriodSeconds": i64::MAX})).await.ok();
+    let deleted = server
+        .delete("/api/v1/namespaces/default/pods/p", &json!({"gracePeriodSeconds": i64::MAX}))
+        .await
+        .ok();
     let end = deleted["metadata"]["deletionTimestamp"].as_str().unwrap();
     assert!(("2300".."2500").contains(&end), "{end}");
 }
@@ -95,7 +108,10 @@ async fn the_largest_times_are_refused_or_cut() {
 #[tokio::test]
 async fn bodies_of_subresources_are_checked_by_their_schema() {
     let server = Server::new().await;
-    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "a"}})).await.ok();
+    server
+        .post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "a"}}))
+        .await
+        .ok();
     for (method, path, body) in [
         (Method::POST, "serviceaccounts/a/token", json!({"spec": 1})),
         (Method::POST, "serviceaccounts/a/token", json!({"metadata": []})),
@@ -105,7 +121,9 @@ async fn bodies_of_subresources_are_checked_by_their_schema() {
         (Method::POST, "pods/a/eviction", json!({"metadata": {"name": "a"}, "deleteOptions": 1})),
         (Method::PUT, "finalize", json!({"spec": {"finalizers": [1]}})),
     ] {
-        let answer = server.send(method, &format!("/api/v1/namespaces/default/{path}"), &[], body.to_string()).await;
+        let answer = server
+            .send(method, &format!("/api/v1/namespaces/default/{path}"), &[], body.to_string())
+            .await;
         assert_eq!(answer.refusal().1, "BadRequest", "{path} {body}");
     }
 }
@@ -113,15 +131,25 @@ async fn bodies_of_subresources_are_checked_by_their_schema() {
 #[tokio::test(start_paused = true)]
 async fn a_body_that_never_ends_gets_a_timeout() {
     let server = with_tenants().await;
-    let answer = ask(&server, "jane", Method::POST, &format!("{REVIEWS}?timeout=2s"), unfinished("{".into())).await;
+    let answer = ask(
+        &server,
+        "jane",
+        Method::POST,
+        &format!("{REVIEWS}?timeout=2s"),
+        unfinished("{".into()),
+    )
+    .await;
     assert_eq!(answer.status(), StatusCode::GATEWAY_TIMEOUT);
 }
 
 #[tokio::test]
 async fn unfinished_bodies_use_up_their_tenants_allowance_only() {
     let server = with_tenants().await;
-    let server = server.member(server.store.clone(), |config| config.request_timeout = Duration::from_secs(600)).await;
-    let (account, piece) = (|name| format!("system:serviceaccount:shop:{name}"), Bytes::from(vec![b' '; 2 << 20]));
+    let server = server
+        .member(server.store.clone(), |config| config.request_timeout = Duration::from_secs(600))
+        .await;
+    let (account, piece) =
+        (|name| format!("system:serviceaccount:shop:{name}"), Bytes::from(vec![b' '; 2 << 20]));
     let create = async |user: &str, bytes| {
         let map = json!({"metadata": {"generateName": "m"}, "data": {"a": "x".repeat(bytes)}});
         ask(&server, user, Method::POST, MAPS, map.to_string().into()).await.status().as_u16()
@@ -130,8 +158,13 @@ async fn unfinished_bodies_use_up_their_tenants_allowance_only() {
     // Each leaves a quarter of what it finds of the 128 MiB, so the last one is smaller.
     for bytes in [2 << 20; 63].into_iter().chain([3 << 19]) {
         assert_eq!(create(&account("b"), 100_000).await, 201);
-        let mut request =
-            Box::pin(ask(&server, &account("a"), Method::POST, REVIEWS, unfinished(piece.slice(..bytes))));
+        let mut request = Box::pin(ask(
+            &server,
+            &account("a"),
+            Method::POST,
+            REVIEWS,
+            unfinished(piece.slice(..bytes)),
+        ));
         assert!(futures::poll!(&mut request).is_pending());
         open.push(request);
     }
@@ -168,7 +201,14 @@ async fn chunks_count_until_the_client_has_them() {
     };
     assert!(unsent.len() > 130, "{}", unsent.len());
     assert_eq!(code_of(&server, "jane").await, 200);
-    assert!(ask(&server, "john", Method::GET, &path, Body::empty()).await.frame().await.unwrap().is_ok());
+    assert!(
+        ask(&server, "john", Method::GET, &path, Body::empty())
+            .await
+            .frame()
+            .await
+            .unwrap()
+            .is_ok()
+    );
     drop(unsent);
     assert!(waiting.frame().await.unwrap().is_ok());
 }
@@ -180,8 +220,12 @@ async fn lists_that_exceed_the_pool_together_are_all_whole() {
         server.post(MAPS, &large_map(name)).await.ok();
     }
     let expected = server.get(MAPS).await.body;
-    let list = async |_| read(ask(&server, "jane", Method::GET, MAPS, Body::empty()).await, &pool).await == expected;
-    assert!(futures::future::join_all((0..100).map(list)).await.into_iter().all(|is_whole| is_whole));
+    let list = async |_| {
+        read(ask(&server, "jane", Method::GET, MAPS, Body::empty()).await, &pool).await == expected
+    };
+    assert!(
+        futures::future::join_all((0..100).map(list)).await.into_iter().all(|is_whole| is_whole)
+    );
     drop(expected);
     assert_eq!(pool.used_bytes(), 0);
 }
@@ -192,22 +236,32 @@ async fn old_versions_are_paged_by_their_bytes() {
     let names: Vec<_> = (10..30).map(|number| format!("m{number}")).collect();
     let mut revision = String::new();
     for name in &names {
-        revision =
-            server.post(MAPS, &large_map(name)).await.ok()["metadata"]["resourceVersion"].as_str().unwrap().into();
+        revision = server.post(MAPS, &large_map(name)).await.ok()["metadata"]["resourceVersion"]
+            .as_str()
+            .unwrap()
+            .into();
     }
-    let deleted = read(ask(&server, "jane", Method::DELETE, MAPS, Body::empty()).await, &pool).await;
-    assert_eq!(api_json::from_slice::<Value>(&deleted).unwrap()["items"].as_array().unwrap().len(), names.len());
+    let deleted =
+        read(ask(&server, "jane", Method::DELETE, MAPS, Body::empty()).await, &pool).await;
+    assert_eq!(
+        api_json::from_slice::<Value>(&deleted).unwrap()["items"].as_array().unwrap().len(),
+        names.len()
+    );
     server.post(MAPS, &large_map("m25-later")).await.ok();
     (0..2).for_each(|_| server.store.drop_old());
 
     let exact = format!("resourceVersionMatch=Exact&resourceVersion={revision}");
-    assert_eq!(ask(&server, "jane", Method::GET, &format!("{MAPS}?{exact}"), Body::empty()).await.status(), 413);
+    assert_eq!(
+        ask(&server, "jane", Method::GET, &format!("{MAPS}?{exact}"), Body::empty()).await.status(),
+        413
+    );
     for (selector, expected) in [("", &names[..]), ("metadata.name%3Dm29", &names[19..])] {
         let mut listed = Vec::new();
         let mut next = Some(exact.clone());
         while let Some(query) = next {
             let path = format!("{MAPS}?limit=500&fieldSelector={selector}&{query}");
-            let page = read(ask(&server, "jane", Method::GET, &path, Body::empty()).await, &pool).await;
+            let page =
+                read(ask(&server, "jane", Method::GET, &path, Body::empty()).await, &pool).await;
             assert!(page.len() < 8 << 20);
             let page: Value = api_json::from_slice(&page).unwrap();
             let items = page["items"].as_array().unwrap().iter();
@@ -228,7 +282,10 @@ async fn a_body_that_would_decode_to_more_than_the_pool_is_refused() {
 #[tokio::test(start_paused = true)]
 async fn a_watch_that_is_not_read_is_ended_and_an_idle_one_is_not() {
     let (server, path) = (Server::new().await, format!("{MAPS}?watch=1"));
-    let mut idle = Watch::of(server.open(Method::GET, &path, &[], "").await.into_body(), Duration::from_secs(600));
+    let mut idle = Watch::of(
+        server.open(Method::GET, &path, &[], "").await.into_body(),
+        Duration::from_secs(600),
+    );
     let mut unread = server.open(Method::GET, &path, &[], "").await;
     let (names, ()) = tokio::join!(idle.names(1), async {
         tokio::time::sleep(Duration::from_secs(300)).await;
@@ -272,9 +329,14 @@ async fn objects_that_defaults_enlarge_are_converted_in_batches() {
         "names": {"plural": "widgets", "kind": "Widget"}, "versions": versions(json!({"type": "string"}))}});
     let created = server.post(DEFINITIONS, &definition).await.ok();
     let conditions = json!([{"type": "NamesAccepted", "status": "True"}, {"type": "Established", "status": "True"}]);
-    let status = json!({"status": {"acceptedNames": created["spec"]["names"], "conditions": conditions}});
+    let status =
+        json!({"status": {"acceptedNames": created["spec"]["names"], "conditions": conditions}});
     server
-        .patch(&format!("{DEFINITIONS}/widgets.example.com/status"), "application/merge-patch+json", &status)
+        .patch(
+            &format!("{DEFINITIONS}/widgets.example.com/status"),
+            "application/merge-patch+json",
+            &status,
+        )
         .await
         .ok();
     for _ in 0..10 {
@@ -287,16 +349,33 @@ async fn objects_that_defaults_enlarge_are_converted_in_batches() {
             .ok();
     }
     let patch = json!({"spec": {"versions": versions(json!({"type": "string", "default": "x".repeat(400_000)}))}});
-    server.patch(&format!("{DEFINITIONS}/widgets.example.com"), "application/merge-patch+json", &patch).await.ok();
+    server
+        .patch(
+            &format!("{DEFINITIONS}/widgets.example.com"),
+            "application/merge-patch+json",
+            &patch,
+        )
+        .await
+        .ok();
 
     let list = read(ask(&server, "jane", Method::GET, WIDGETS, Body::empty()).await, &pool).await;
     let list: Value = api_json::from_slice(&list).unwrap();
-    let lengths: Vec<_> =
-        list["items"].as_array().unwrap().iter().map(|item| item["text"].as_str().unwrap().len()).collect();
+    let lengths: Vec<_> = list["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|item| item["text"].as_str().unwrap().len())
+        .collect();
     assert_eq!(lengths, [400_000; 10]);
 
     // A page for gRPC is made in one piece, so it shows the size of a batch.
     let page = Request::get(WIDGETS).extension(Identity::new("jane", vec!["tenants".to_owned()]));
-    let page = server.call(page.extension(api_rest::PageBytes(usize::MAX)).body(Body::empty()).unwrap()).await.ok();
-    assert_eq!((page["items"].as_array().unwrap().len(), &page["metadata"]["remainingItemCount"]), (2, &json!(8)));
+    let page = server
+        .call(page.extension(api_rest::PageBytes(usize::MAX)).body(Body::empty()).unwrap())
+        .await
+        .ok();
+    assert_eq!(
+        (page["items"].as_array().unwrap().len(), &page["metadata"]["remainingItemCount"]),
+        (2, &json!(8))
+    );
 }

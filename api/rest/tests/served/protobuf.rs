@@ -18,7 +18,10 @@ fn pod(name: &str) -> Value {
 }
 
 async fn create(server: &Server, name: &str) -> Value {
-    let headers = [("content-type", PROTOBUF), ("accept", "application/vnd.kubernetes.protobuf,application/json")];
+    let headers = [
+        ("content-type", PROTOBUF),
+        ("accept", "application/vnd.kubernetes.protobuf,application/json"),
+    ];
     let answer = server.send(Method::POST, PODS, &headers, encode(&pod(name)).unwrap()).await;
     assert_eq!((answer.code, answer.content_type()), (StatusCode::CREATED, PROTOBUF));
     read(&answer.body, None).unwrap()
@@ -27,7 +30,13 @@ async fn create(server: &Server, name: &str) -> Value {
 #[tokio::test]
 async fn an_object_comes_and_goes_in_protobuf() {
     let server = Server::new().await;
-    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await.ok();
+    server
+        .post(
+            "/api/v1/namespaces/default/serviceaccounts",
+            &json!({"metadata": {"name": "default"}}),
+        )
+        .await
+        .ok();
     let created = create(&server, "a").await;
     create(&server, "b").await;
     assert_eq!(created["spec"]["restartPolicy"], "Always");
@@ -38,14 +47,19 @@ async fn an_object_comes_and_goes_in_protobuf() {
     assert!(api_kinds::equality::same(&in_protobuf, &in_json), "{in_protobuf}\nis not\n{in_json}");
     assert_eq!(in_protobuf["metadata"]["resourceVersion"], in_json["metadata"]["resourceVersion"]);
 
-    let list = server.send(Method::GET, &format!("{PODS}?limit=1"), &[("accept", PROTOBUF)], "").await;
+    let list =
+        server.send(Method::GET, &format!("{PODS}?limit=1"), &[("accept", PROTOBUF)], "").await;
     let list = read(&list.body, None).unwrap();
-    assert_eq!((list["kind"].as_str(), list["items"].as_array().map(Vec::len)), (Some("PodList"), Some(1)));
+    assert_eq!(
+        (list["kind"].as_str(), list["items"].as_array().map(Vec::len)),
+        (Some("PodList"), Some(1))
+    );
     assert_eq!(list["items"][0]["metadata"]["name"], "a");
     assert_eq!(list["metadata"]["remainingItemCount"], 1);
     assert!(list["metadata"]["continue"].is_string());
 
-    let only_metadata = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
+    let only_metadata =
+        "application/vnd.kubernetes.protobuf;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
     let list = server.send(Method::GET, PODS, &[("accept", only_metadata)], "").await;
     assert_eq!(list.content_type(), PROTOBUF);
     assert!(!list.body.windows(5).any(|window| window == b"nginx"));
@@ -54,10 +68,14 @@ async fn an_object_comes_and_goes_in_protobuf() {
 #[tokio::test]
 async fn refusals_come_in_protobuf_too() {
     let server = Server::new().await;
-    let answer = server.send(Method::GET, &format!("{PODS}/none"), &[("accept", PROTOBUF)], "").await;
+    let answer =
+        server.send(Method::GET, &format!("{PODS}/none"), &[("accept", PROTOBUF)], "").await;
     assert_eq!((answer.code, answer.content_type()), (StatusCode::NOT_FOUND, PROTOBUF));
     let status = read(&answer.body, None).unwrap();
-    assert_eq!((&status["kind"], &status["message"]), (&"Status".into(), &r#"pods "none" not found"#.into()));
+    assert_eq!(
+        (&status["kind"], &status["message"]),
+        (&"Status".into(), &r#"pods "none" not found"#.into())
+    );
     assert_eq!(status["details"]["name"], "none");
 
     let headers = [("content-type", PROTOBUF)];
@@ -70,12 +88,22 @@ async fn refusals_come_in_protobuf_too() {
 #[tokio::test]
 async fn a_watch_is_framed_by_length() {
     let server = Server::new().await;
-    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await.ok();
+    server
+        .post(
+            "/api/v1/namespaces/default/serviceaccounts",
+            &json!({"metadata": {"name": "default"}}),
+        )
+        .await
+        .ok();
     create(&server, "a").await;
-    let path =
-        format!("{PODS}?watch=true&allowWatchBookmarks=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan");
+    let path = format!(
+        "{PODS}?watch=true&allowWatchBookmarks=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
+    );
     let response = server.open(Method::GET, &path, &[("accept", PROTOBUF)], "").await;
-    assert_eq!(response.headers()["content-type"], "application/vnd.kubernetes.protobuf;stream=watch");
+    assert_eq!(
+        response.headers()["content-type"],
+        "application/vnd.kubernetes.protobuf;stream=watch"
+    );
     let mut body = response.into_body();
     let mut bytes = Vec::new();
     let mut events = Vec::new();
@@ -97,7 +125,9 @@ async fn a_watch_is_framed_by_length() {
     }
     let seen: Vec<(&str, &str)> = events
         .iter()
-        .map(|(name, object)| (name.as_str(), object["metadata"]["name"].as_str().unwrap_or_default()))
+        .map(|(name, object)| {
+            (name.as_str(), object["metadata"]["name"].as_str().unwrap_or_default())
+        })
         .collect();
     assert_eq!(seen, [("ADDED", "a"), ("BOOKMARK", ""), ("MODIFIED", "a"), ("DELETED", "a")]);
     assert_eq!(events[1].1["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");

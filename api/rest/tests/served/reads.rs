@@ -50,7 +50,11 @@ async fn a_list_is_as_fresh_as_its_revision_asks() {
         (&format!("?resourceVersion={third}&limit=2"), "ab", third),
         (&format!("?resourceVersion={third}&limit=4"), "abc", third),
         (&format!("?resourceVersion={third}&resourceVersionMatch=Exact&limit=2"), "ab", third),
-        (&format!("?resourceVersion={third}&resourceVersionMatch=NotOlderThan&limit=2"), "ab", last),
+        (
+            &format!("?resourceVersion={third}&resourceVersionMatch=NotOlderThan&limit=2"),
+            "ab",
+            last,
+        ),
         ("?resourceVersion=0&limit=2", "ab", last),
         ("?labelSelector=odd%3Dtrue", "ace", last),
         ("?labelSelector=odd!%3Dtrue&limit=1", "b", last),
@@ -68,9 +72,21 @@ async fn revisions_that_make_no_sense_are_refused() {
     let last = *five(&server).await.last().unwrap();
     let cases = [
         ("?resourceVersion=x", 400, "Invalid value: \"x\""),
-        ("?resourceVersionMatch=Exact", 422, "resourceVersionMatch is forbidden unless resourceVersion is provided"),
-        ("?resourceVersion=0&resourceVersionMatch=Exact", 422, "forbidden for resourceVersion \"0\""),
-        ("?resourceVersion=5&resourceVersionMatch=Newest", 422, "supported values: \"Exact\", \"NotOlderThan\""),
+        (
+            "?resourceVersionMatch=Exact",
+            422,
+            "resourceVersionMatch is forbidden unless resourceVersion is provided",
+        ),
+        (
+            "?resourceVersion=0&resourceVersionMatch=Exact",
+            422,
+            "forbidden for resourceVersion \"0\"",
+        ),
+        (
+            "?resourceVersion=5&resourceVersionMatch=Newest",
+            422,
+            "supported values: \"Exact\", \"NotOlderThan\"",
+        ),
         ("?continue=rubbish", 400, "continue key is not valid"),
         ("?limit=x", 400, "x"),
         ("?labelSelector=a%3D%3D%3Db", 400, "unable to parse requirement: found '='"),
@@ -88,7 +104,10 @@ async fn revisions_that_make_no_sense_are_refused() {
     let answer = server.get(&format!("{MAPS}?resourceVersion={ahead}&timeout=100ms")).await;
     let (code, reason, message) = answer.refusal();
     assert_eq!((code, reason.as_str()), (504, "Timeout"));
-    assert!(message.contains(&format!("Too large resource version: {ahead}, current: {last}")), "{message}");
+    assert!(
+        message.contains(&format!("Too large resource version: {ahead}, current: {last}")),
+        "{message}"
+    );
     assert_eq!(answer.json()["details"]["causes"][0]["reason"], "ResourceVersionTooLarge");
 }
 
@@ -97,7 +116,10 @@ async fn pages_are_of_one_moment() {
     let server = Server::new().await;
     let last = *five(&server).await.last().unwrap();
     let first = server.get(&format!("{MAPS}?limit=2")).await.ok();
-    assert_eq!((names(&first).as_str(), &first["metadata"]["remainingItemCount"]), ("ab", &json!(3)));
+    assert_eq!(
+        (names(&first).as_str(), &first["metadata"]["remainingItemCount"]),
+        ("ab", &json!(3))
+    );
     // What happens between two pages does not show in the second.
     server.delete(&format!("{MAPS}/d"), &json!({})).await.ok();
     server.post(MAPS, &json!({"metadata": {"name": "cc"}})).await.ok();
@@ -107,10 +129,15 @@ async fn pages_are_of_one_moment() {
     let token = second["metadata"]["continue"].as_str().unwrap();
     let third = server.get(&format!("{MAPS}?limit=2&continue={token}")).await.ok();
     assert_eq!((names(&third).as_str(), revision(&third)), ("e", last));
-    assert!(third["metadata"]["continue"].is_null() && third["metadata"]["remainingItemCount"].is_null());
+    assert!(
+        third["metadata"]["continue"].is_null()
+            && third["metadata"]["remainingItemCount"].is_null()
+    );
     // With a selector, nobody counts what is left.
     let odd = server.get(&format!("{MAPS}?limit=1&labelSelector=odd%3Dtrue")).await.ok();
-    assert!(odd["metadata"]["continue"].is_string() && odd["metadata"]["remainingItemCount"].is_null());
+    assert!(
+        odd["metadata"]["continue"].is_string() && odd["metadata"]["remainingItemCount"].is_null()
+    );
     let both = server.get(&format!("{MAPS}?continue={token}&resourceVersion=5")).await;
     assert_eq!(both.code, StatusCode::BAD_REQUEST);
 }
@@ -150,19 +177,34 @@ async fn a_continue_token_expires_after_five_minutes() {
 #[tokio::test]
 async fn a_nodes_pods_are_listed_now_in_pages_and_in_the_past() {
     let (server, pods) = (Server::new().await, "/api/v1/namespaces/default/pods");
-    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await;
+    server
+        .post(
+            "/api/v1/namespaces/default/serviceaccounts",
+            &json!({"metadata": {"name": "default"}}),
+        )
+        .await;
     for (name, node) in [("a", "n1"), ("b", "n10"), ("c", "n1"), ("d", "")] {
         let spec = json!({"nodeName": node, "containers": [{"name": "c", "image": "i"}]});
         let misleading = json!({"nodeName": if node == "n1" { "n10" } else { "n1" }});
-        server.post(pods, &json!({"metadata": {"name": name, "labels": misleading}, "spec": spec})).await.ok();
+        server
+            .post(pods, &json!({"metadata": {"name": name, "labels": misleading}, "spec": spec}))
+            .await
+            .ok();
     }
-    let list =
-        async |path: &str, more: &str| server.get(&format!("{path}?fieldSelector=spec.nodeName=n1{more}")).await.ok();
+    let list = async |path: &str, more: &str| {
+        server.get(&format!("{path}?fieldSelector=spec.nodeName=n1{more}")).await.ok()
+    };
     let first = list(pods, "&limit=1").await;
     let rest = format!("&continue={}", first["metadata"]["continue"].as_str().unwrap());
     assert_eq!([names(&first), names(&list(pods, &rest).await)], ["a", "c"]);
     server.delete(&format!("{pods}/c"), &json!({"gracePeriodSeconds": 0})).await.ok();
-    server.post(&format!("{pods}/d/binding"), &json!({"metadata": {"name": "d"}, "target": {"name": "n1"}})).await.ok();
+    server
+        .post(
+            &format!("{pods}/d/binding"),
+            &json!({"metadata": {"name": "d"}, "target": {"name": "n1"}}),
+        )
+        .await
+        .ok();
     assert_eq!(names(&list("/api/v1/pods", "").await), "ad");
     assert_eq!(names(&list("/api/v1/namespaces/kube-system/pods", "").await), "");
     assert_eq!(names(&list(pods, &rest).await), "c");
@@ -171,13 +213,20 @@ async fn a_nodes_pods_are_listed_now_in_pages_and_in_the_past() {
 #[tokio::test(start_paused = true)]
 async fn an_index_that_nobody_reads_lets_go_of_replaced_pods() {
     let (server, pods) = (Server::new().await, "/api/v1/namespaces/default/pods");
-    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await;
+    server
+        .post(
+            "/api/v1/namespaces/default/serviceaccounts",
+            &json!({"metadata": {"name": "default"}}),
+        )
+        .await;
     let spec = json!({"nodeName": "n1", "containers": [{"name": "c", "image": "i"}]});
     server.post(pods, &json!({"metadata": {"name": "a"}, "spec": spec})).await.ok();
     server.get(&format!("{pods}?fieldSelector=spec.nodeName=n1")).await.ok();
     let replaced = server.store.snapshot().get(b"/registry/core/pods/default/a").unwrap().clone();
     server.delete(&format!("{pods}/a"), &json!({"gracePeriodSeconds": 0})).await.ok();
     let holders = Arc::strong_count(&replaced);
-    tokio::time::timeout(Duration::from_secs(3), server.api.clone().refresh_indexes()).await.unwrap_err();
+    tokio::time::timeout(Duration::from_secs(3), server.api.clone().refresh_indexes())
+        .await
+        .unwrap_err();
     assert_eq!(Arc::strong_count(&replaced), holders - 1);
 }

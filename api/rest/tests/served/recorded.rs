@@ -26,7 +26,8 @@ struct Recorded {
 }
 
 /// What differs from run to run.
-const DRAWN: &[&str] = &["uid", "resourceVersion", "clusterIP", "clusterIPs", "nodePort", "healthCheckNodePort"];
+const DRAWN: &[&str] =
+    &["uid", "resourceVersion", "clusterIP", "clusterIPs", "nodePort", "healthCheckNodePort"];
 
 /// Replaces what is drawn, and the present time; recorded requests name no year but 2020.
 pub fn normalise(value: &mut Value) {
@@ -42,7 +43,9 @@ pub fn normalise(value: &mut Value) {
                 }
             }
             // What a table says of its columns is for people, and in our own words.
-            for column in map.get_mut("columnDefinitions").and_then(Value::as_array_mut).into_iter().flatten() {
+            for column in
+                map.get_mut("columnDefinitions").and_then(Value::as_array_mut).into_iter().flatten()
+            {
                 column["description"] = Value::Null;
             }
         }
@@ -99,7 +102,8 @@ async fn replay(server: &Server, mut recorded: Recorded) -> Vec<String> {
     let mut out = Vec::new();
     differences("", &json!(recorded.code), &json!(answer.code.as_u16()), &mut out);
     differences("", &recorded.answer, &found, &mut out);
-    let warnings: Vec<_> = answer.headers.get_all("warning").iter().map(|value| value.to_str().unwrap()).collect();
+    let warnings: Vec<_> =
+        answer.headers.get_all("warning").iter().map(|value| value.to_str().unwrap()).collect();
     differences("/warnings", &json!(recorded.warnings), &json!(warnings), &mut out);
     out
 }
@@ -113,7 +117,11 @@ async fn answers_are_those_of_a_kube_apiserver() {
         let recorded: Recorded = api_json::from_str(line).unwrap();
         let name = recorded.name.clone();
         let differences = replay(&server, recorded).await;
-        findings.extend(differences.into_iter().map(|difference| format!("{}: {name}: {difference}", index + 1)));
+        findings.extend(
+            differences
+                .into_iter()
+                .map(|difference| format!("{}: {name}: {difference}", index + 1)),
+        );
     }
     assert!(findings.is_empty(), "{} differences:\n{}", findings.len(), findings.join("\n"));
 }

@@ -18,7 +18,13 @@ const APPLY: &str = "application/apply-patch+yaml";
 /// A map, a pod and a Deployment to ask about.
 async fn server() -> Server {
     let server = Server::new().await;
-    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await.ok();
+    server
+        .post(
+            "/api/v1/namespaces/default/serviceaccounts",
+            &json!({"metadata": {"name": "default"}}),
+        )
+        .await
+        .ok();
     server.post(MAPS, &json!({"metadata": {"name": "a"}, "data": {"k": "v"}})).await.ok();
     let spec = json!({"containers": [{"name": "c", "image": "i"}]});
     server.post(PODS, &json!({"metadata": {"name": "p"}, "spec": spec})).await.ok();
@@ -182,7 +188,8 @@ async fn deletes_that_make_no_sense() {
 #[tokio::test]
 async fn reads_and_paths_that_lead_nowhere() {
     let selector = |of: &str, field: &str| format!("/api/v1/{of}?fieldSelector={field}%3Dx");
-    let limits = [format!("{MAPS}?limit=x"), format!("{MAPS}?limit=-1"), format!("{MAPS}?continue=foo")];
+    let limits =
+        [format!("{MAPS}?limit=x"), format!("{MAPS}?limit=-1"), format!("{MAPS}?continue=foo")];
     let map = format!("{MAPS}/a");
     check(&[
         (Method::GET, &selector("pods", "foo"), JSON, "", 400, "field label not supported: foo"),
@@ -226,7 +233,8 @@ async fn reads_and_paths_that_lead_nowhere() {
 
 #[tokio::test]
 async fn objects_that_lack_what_they_need() {
-    let big = json!({"metadata": {"name": "big"}, "data": {"k": "x".repeat(1_100_000)}}).to_string();
+    let big =
+        json!({"metadata": {"name": "big"}, "data": {"k": "x".repeat(1_100_000)}}).to_string();
     check(&[
         (Method::POST, MAPS, JSON, &big, 422, "ConfigMap \"big\" is invalid: []: Too long: may not be more than 1048576 bytes"),
         (Method::POST, DEPLOYMENTS, JSON, r#"{"metadata":{"name":"e"},"spec":{}}"#, 422, "is invalid: [spec.selector: Required value, spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`, spec.template.spec.containers: Required value]"),
@@ -240,7 +248,8 @@ async fn objects_that_lack_what_they_need() {
 async fn a_pod_may_be_replaced_by_what_its_client_wrote_at_first() {
     let server = server().await;
     let spec = json!({"containers": [{"name": "c", "image": "other"}]});
-    let answer = server.put(&format!("{PODS}/p"), &json!({"metadata": {"name": "p"}, "spec": spec})).await;
+    let answer =
+        server.put(&format!("{PODS}/p"), &json!({"metadata": {"name": "p"}, "spec": spec})).await;
     // The volume of the token is missing, the tolerations are not.
     let (_, _, message) = answer.refusal();
     assert!(!message.contains("spec.tolerations:"), "{message}");
@@ -249,19 +258,26 @@ async fn a_pod_may_be_replaced_by_what_its_client_wrote_at_first() {
 #[tokio::test]
 async fn answers_are_of_the_kinds_that_clients_expect() {
     let server = server().await;
-    let review = server.post(ACCESS, &json!({"spec": {"resourceAttributes": {"verb": "get"}}})).await.ok();
+    let review =
+        server.post(ACCESS, &json!({"spec": {"resourceAttributes": {"verb": "get"}}})).await.ok();
     assert_eq!(
         (&review["kind"], &review["apiVersion"]),
         (&json!("SelfSubjectAccessReview"), &json!("authorization.k8s.io/v1"))
     );
-    server.post(SERVICES, &json!({"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80}]}})).await.ok();
-    for (path, kind) in
-        [(format!("{SERVICES}/s"), "Service"), (format!("{PODS}/p"), "Pod"), (format!("{MAPS}/a"), "Status")]
-    {
+    server
+        .post(SERVICES, &json!({"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80}]}}))
+        .await
+        .ok();
+    for (path, kind) in [
+        (format!("{SERVICES}/s"), "Service"),
+        (format!("{PODS}/p"), "Pod"),
+        (format!("{MAPS}/a"), "Status"),
+    ] {
         assert_eq!(server.delete(&path, &json!({})).await.ok()["kind"], kind, "{path}");
     }
     let endpoints = server.get("/api/v1/endpoints").await;
-    let warning = "299 - \"v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice\"";
+    let warning =
+        "299 - \"v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice\"";
     assert_eq!(endpoints.headers["warning"], warning);
 }
 
@@ -276,17 +292,25 @@ async fn a_pod_that_is_going_goes_sooner_and_is_the_same_generation() {
         first,
         "the default period does not shorten it"
     );
-    let sooner = server.delete(&format!("{PODS}/p"), &json!({"gracePeriodSeconds": 200})).await.ok();
-    assert_eq!((&first["metadata"]["generation"], &sooner["metadata"]["generation"]), (&json!(2), &json!(2)));
+    let sooner =
+        server.delete(&format!("{PODS}/p"), &json!({"gracePeriodSeconds": 200})).await.ok();
+    assert_eq!(
+        (&first["metadata"]["generation"], &sooner["metadata"]["generation"]),
+        (&json!(2), &json!(2))
+    );
     assert_eq!(sooner["metadata"]["deletionGracePeriodSeconds"], 200);
     let managers = sooner["metadata"]["managedFields"].as_array().unwrap();
-    assert!(managers.iter().all(|manager| manager["subresource"] != "binding"), "a binding has no manager");
+    assert!(
+        managers.iter().all(|manager| manager["subresource"] != "binding"),
+        "a binding has no manager"
+    );
 }
 
 #[tokio::test]
 async fn metadata_of_one_are_not_metadata_of_many() {
     let server = server().await;
-    let accept = |what: &str| [("accept", format!("application/json;as={what};v=v1;g=meta.k8s.io"))];
+    let accept =
+        |what: &str| [("accept", format!("application/json;as={what};v=v1;g=meta.k8s.io"))];
     for (path, what, expected) in [
         (format!("{MAPS}/a"), "PartialObjectMetadata", Ok("PartialObjectMetadata")),
         (MAPS.to_owned(), "PartialObjectMetadataList", Ok("PartialObjectMetadataList")),
@@ -294,22 +318,35 @@ async fn metadata_of_one_are_not_metadata_of_many() {
         (
             format!("{MAPS}/a"),
             "PartialObjectMetadataList",
-            Err("you requested PartialObjectMetadataList, but the requested object is not a list (*core.ConfigMap)"),
+            Err(
+                "you requested PartialObjectMetadataList, but the requested object is not a list (*core.ConfigMap)",
+            ),
         ),
         (
             DEPLOYMENTS.to_owned(),
             "PartialObjectMetadata",
-            Err("you requested PartialObjectMetadata, but the requested object is a list (*apps.DeploymentList)"),
+            Err(
+                "you requested PartialObjectMetadata, but the requested object is a list (*apps.DeploymentList)",
+            ),
         ),
     ] {
         let headers = accept(what);
-        let headers: Vec<(&str, &str)> = headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
+        let headers: Vec<(&str, &str)> =
+            headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let answer = server.send(Method::GET, &path, &headers, String::new()).await;
         let body: Value = api_json::from_slice(&answer.body).unwrap();
         match expected {
-            Ok(kind) => assert_eq!((answer.code.as_u16(), &body["kind"]), (200, &json!(kind)), "{path} as {what}"),
+            Ok(kind) => assert_eq!(
+                (answer.code.as_u16(), &body["kind"]),
+                (200, &json!(kind)),
+                "{path} as {what}"
+            ),
             Err(message) => {
-                assert_eq!((answer.code.as_u16(), &body["message"]), (406, &json!(message)), "{path} as {what}");
+                assert_eq!(
+                    (answer.code.as_u16(), &body["message"]),
+                    (406, &json!(message)),
+                    "{path} as {what}"
+                );
             }
         }
     }
@@ -319,7 +356,8 @@ async fn metadata_of_one_are_not_metadata_of_many() {
 async fn hidden_empty_values_are_dropped_and_zero_values_unowned() {
     let server = server().await;
     let empty = json!({"name": "e", "labels": {}, "annotations": {}, "ownerReferences": [], "finalizers": []});
-    let map = server.post(MAPS, &json!({"metadata": empty, "data": {}, "immutable": false})).await.ok();
+    let map =
+        server.post(MAPS, &json!({"metadata": empty, "data": {}, "immutable": false})).await.ok();
     for field in ["labels", "annotations", "ownerReferences", "finalizers"] {
         assert!(map["metadata"].get(field).is_none(), "{field} of {map}");
     }
@@ -329,9 +367,14 @@ async fn hidden_empty_values_are_dropped_and_zero_values_unowned() {
     // What is applied empty is owned, but not kept.
     let config = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: e, labels: {}}\ndata: {}\n";
     let path = format!("{MAPS}/e?fieldManager=m");
-    let applied = server.send(Method::PATCH, &path, &[("content-type", APPLY)], config.to_owned()).await.ok();
+    let applied =
+        server.send(Method::PATCH, &path, &[("content-type", APPLY)], config.to_owned()).await.ok();
     assert_eq!(applied.get("data"), None, "{applied}");
-    let theirs = applied["metadata"]["managedFields"].as_array().unwrap().iter().find(|m| m["manager"] == "m");
+    let theirs = applied["metadata"]["managedFields"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|m| m["manager"] == "m");
     assert_eq!(theirs.unwrap()["fieldsV1"], json!({"f:data": {}, "f:metadata": {"f:labels": {}}}));
 
     let pod = server.get(&format!("{PODS}/p")).await.ok();

@@ -24,7 +24,8 @@ impl Keyring for DigestKeys {
     }
 
     fn keyed_digests(&self, message: &[u8]) -> Vec<[u8; 16]> {
-        let digest = |key: &u8| ring::digest::digest(&ring::digest::SHA256, &[&[*key], message].concat());
+        let digest =
+            |key: &u8| ring::digest::digest(&ring::digest::SHA256, &[&[*key], message].concat());
         self.0.iter().map(|key| digest(key).as_ref()[..16].try_into().unwrap()).collect()
     }
 }
@@ -46,21 +47,28 @@ fn account(name: &str, uid: &str) -> Identity {
 
 async fn create_secret(master: &Server, uid: &str, id: &str, password: &str) -> Answer {
     let secret = json!({"metadata": {"generateName": "db-"}, "stringData": {"password": password}});
-    let request = Request::post("/api/v1/namespaces/default/secrets").header("content-type", "application/json");
+    let request = Request::post("/api/v1/namespaces/default/secrets")
+        .header("content-type", "application/json");
     let request = request.header("idempotency-key", id).extension(account("shop:app", uid));
     master.call(request.body(Body::from(secret.to_string())).unwrap()).await
 }
 
 fn recorded_form(name: &str, id: &'static str, keys: &'static [u8]) -> RequestId {
-    let headers = HeaderMap::from_iter([(request_id::HEADER.clone(), HeaderValue::from_static(id))]);
-    request_id::parse(&headers, &account(name, "1"), &[b"request"], &DigestKeys(keys)).unwrap().to_record(true)
+    let headers =
+        HeaderMap::from_iter([(request_id::HEADER.clone(), HeaderValue::from_static(id))]);
+    request_id::parse(&headers, &account(name, "1"), &[b"request"], &DigestKeys(keys))
+        .unwrap()
+        .to_record(true)
 }
 
 #[tokio::test]
 async fn retries_match_across_levels_and_keys() {
     let cluster = Server::new().await;
-    let masters =
-        [master(&cluster, 10, &[1, 2]).await, master(&cluster, 11, &[1, 2]).await, master(&cluster, 11, &[2, 1]).await];
+    let masters = [
+        master(&cluster, 10, &[1, 2]).await,
+        master(&cluster, 11, &[1, 2]).await,
+        master(&cluster, 11, &[2, 1]).await,
+    ];
     for (first, id) in masters.iter().zip(["a", "b", "c"]) {
         let created = create_secret(first, "1", id, "winter").await.ok();
         for next in &masters {
@@ -79,7 +87,8 @@ async fn a_recreated_account_gets_no_former_response() {
 
 #[test]
 fn accounts_of_a_namespace_have_one_share_and_their_own_ids() {
-    let [one, sibling, stranger] = ["shop:a", "shop:b", "bank:a"].map(|name| recorded_form(name, "a", &[1]));
+    let [one, sibling, stranger] =
+        ["shop:a", "shop:b", "bank:a"].map(|name| recorded_form(name, "a", &[1]));
     assert_eq!(one.user, sibling.user);
     assert_ne!(one.key, sibling.key);
     assert_ne!(one.user, stranger.user);

@@ -86,7 +86,14 @@ impl Server {
 
     /// Over the same store, with these random bits.
     pub async fn with_random(&self, random: fn() -> u128) -> Self {
-        Self::configured(self.store.clone(), self.store.clone(), Issuer::default(), false, Some(random)).await
+        Self::configured(
+            self.store.clone(),
+            self.store.clone(),
+            Issuer::default(),
+            false,
+            Some(random),
+        )
+        .await
     }
 
     /// Over a store that stands before the one that holds everything.
@@ -101,9 +108,17 @@ impl Server {
         is_old: bool,
         random: Option<fn() -> u128>,
     ) -> Self {
-        let key = |id: &str, algorithm, length| PublicKey { id: id.to_owned(), algorithm, bytes: vec![1; length] };
+        let key = |id: &str, algorithm, length| PublicKey {
+            id: id.to_owned(),
+            algorithm,
+            bytes: vec![1; length],
+        };
         let keys = [key("test", Algorithm::Es256, 64), key("old", Algorithm::EdDsa, 32)];
-        let mut config = Config::new(Arc::new(TestKeyring), Arc::new(TestTokens { keys, is_old }), String::new());
+        let mut config = Config::new(
+            Arc::new(TestKeyring),
+            Arc::new(TestTokens { keys, is_old }),
+            String::new(),
+        );
         config.issuer = issuer;
         config.random = random.unwrap_or(config.random);
         config.request_timeout = Duration::from_secs(5);
@@ -124,7 +139,12 @@ impl Server {
     /// Sets right what every cluster has, as the manager does in the midst of its term: one member has come.
     pub async fn keep(&self) -> Result<(), Status> {
         let api_address = "10.0.0.1:6443".to_owned();
-        bootstrap::keep(&self.api, &manager(), &[Member { id: 1, api_address, ..Member::default() }]).await
+        bootstrap::keep(
+            &self.api,
+            &manager(),
+            &[Member { id: 1, api_address, ..Member::default() }],
+        )
+        .await
     }
 
     /// Stores an object in `default` without the rules of its kind, as a release with fewer rules did.
@@ -161,10 +181,18 @@ impl Server {
         self.router.clone().oneshot(request).await.unwrap()
     }
 
-    pub async fn send(&self, method: Method, path: &str, headers: &[(&str, &str)], body: impl Into<Body>) -> Answer {
+    pub async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: impl Into<Body>,
+    ) -> Answer {
         let (head, body) = self.open(method, path, headers, body).await.into_parts();
         // A stream where an answer was due would never end.
-        let body = tokio::time::timeout(Duration::from_secs(10), body.collect()).await.expect("an end of the answer");
+        let body = tokio::time::timeout(Duration::from_secs(10), body.collect())
+            .await
+            .expect("an end of the answer");
         Answer { code: head.status, headers: head.headers, body: body.unwrap().to_bytes() }
     }
 
@@ -173,11 +201,13 @@ impl Server {
     }
 
     pub async fn post(&self, path: &str, object: &Value) -> Answer {
-        self.send(Method::POST, path, &[("content-type", "application/json")], object.to_string()).await
+        self.send(Method::POST, path, &[("content-type", "application/json")], object.to_string())
+            .await
     }
 
     pub async fn put(&self, path: &str, object: &Value) -> Answer {
-        self.send(Method::PUT, path, &[("content-type", "application/json")], object.to_string()).await
+        self.send(Method::PUT, path, &[("content-type", "application/json")], object.to_string())
+            .await
     }
 
     pub async fn patch(&self, path: &str, media_type: &str, patch: &Value) -> Answer {
@@ -185,7 +215,13 @@ impl Server {
     }
 
     pub async fn delete(&self, path: &str, options: &Value) -> Answer {
-        self.send(Method::DELETE, path, &[("content-type", "application/json")], options.to_string()).await
+        self.send(
+            Method::DELETE,
+            path,
+            &[("content-type", "application/json")],
+            options.to_string(),
+        )
+        .await
     }
 
     /// A request as somebody without any rights, or as nobody.
@@ -202,18 +238,26 @@ impl Server {
         headers: &[(&str, &str)],
     ) -> Answer {
         let request = Request::builder().method(method).uri(path);
-        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        let request =
+            headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         let mut request = request.body(Body::empty()).unwrap();
         if let Some(user) = user {
             request.extensions_mut().insert(Identity::new(user, Vec::new()));
         }
         let (head, body) = self.router.clone().oneshot(request).await.unwrap().into_parts();
-        Answer { code: head.status, headers: head.headers, body: body.collect().await.unwrap().to_bytes() }
+        Answer {
+            code: head.status,
+            headers: head.headers,
+            body: body.collect().await.unwrap().to_bytes(),
+        }
     }
 
     /// A request by the bearer of a token, over a connection without a certificate.
     pub async fn as_bearer(&self, token: &str, method: Method, path: &str, body: &Value) -> Answer {
-        let request = Request::builder().method(method).uri(path).header("authorization", format!("Bearer {token}"));
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header("authorization", format!("Bearer {token}"));
         let request = request.header("content-type", "application/json");
         self.call(request.body(Body::from(body.to_string())).unwrap()).await
     }
@@ -221,7 +265,11 @@ impl Server {
     /// Sends a request as it is, without an identity.
     pub async fn call(&self, request: Request<Body>) -> Answer {
         let (head, body) = self.router.clone().oneshot(request).await.unwrap().into_parts();
-        Answer { code: head.status, headers: head.headers, body: body.collect().await.unwrap().to_bytes() }
+        Answer {
+            code: head.status,
+            headers: head.headers,
+            body: body.collect().await.unwrap().to_bytes(),
+        }
     }
 
     /// A watch in JSON, with events one by one.
@@ -234,7 +282,8 @@ impl Server {
     /// Forgets all revisions before one.
     pub async fn compact(&self, revision: u64) {
         let deadline = Instant::now() + Duration::from_secs(5);
-        let outcomes = self.store.propose(vec![Command::Compact { revision }], deadline).await.unwrap();
+        let outcomes =
+            self.store.propose(vec![Command::Compact { revision }], deadline).await.unwrap();
         assert!(!matches!(outcomes[..], [Outcome::Refused(_)]), "{outcomes:?}");
     }
 }
@@ -286,7 +335,8 @@ impl Watch {
                 let line: Vec<u8> = self.pending.drain(..=end).collect();
                 return Some(api_json::from_slice(&line).unwrap());
             }
-            let frame = tokio::time::timeout(self.patience, self.body.frame()).await.expect("an event")?;
+            let frame =
+                tokio::time::timeout(self.patience, self.body.frame()).await.expect("an event")?;
             self.pending.extend_from_slice(&frame.unwrap().into_data().unwrap_or_default());
         }
     }
@@ -297,7 +347,11 @@ impl Watch {
         for _ in 0..count {
             let event = self.next().await.expect("the stream goes on");
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-            names.push(format!("{} {}", text(&event["type"]), text(&event["object"]["metadata"]["name"])));
+            names.push(format!(
+                "{} {}",
+                text(&event["type"]),
+                text(&event["object"]["metadata"]["name"])
+            ));
         }
         names
     }

@@ -17,14 +17,16 @@ const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 async fn watch(server: &Server, query: &str, accept: &str) -> WebSocketStream<TcpStream> {
     let address = server.listen().await;
-    let mut request: Request<()> = format!("ws://{address}{MAPS}?watch=true{query}").into_client_request().unwrap();
+    let mut request: Request<()> =
+        format!("ws://{address}{MAPS}?watch=true{query}").into_client_request().unwrap();
     request.headers_mut().insert("accept", accept.parse().unwrap());
     let stream = TcpStream::connect(address).await.unwrap();
     tokio_tungstenite::client_async(request, stream).await.expect("a WebSocket").0
 }
 
 async fn next(socket: &mut WebSocketStream<TcpStream>) -> Message {
-    let message = tokio::time::timeout(Duration::from_secs(10), socket.next()).await.expect("a message");
+    let message =
+        tokio::time::timeout(Duration::from_secs(10), socket.next()).await.expect("a message");
     message.expect("the stream goes on").unwrap()
 }
 
@@ -39,7 +41,11 @@ async fn every_event_is_a_message() {
     for _ in 0..3 {
         let event: Value = api_json::from_str(next(&mut socket).await.to_text().unwrap()).unwrap();
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        seen.push(format!("{} {}", text(&event["type"]), text(&event["object"]["metadata"]["name"])));
+        seen.push(format!(
+            "{} {}",
+            text(&event["type"]),
+            text(&event["object"]["metadata"]["name"])
+        ));
     }
     assert_eq!(seen, ["ADDED a", "ADDED b", "DELETED a"]);
     assert!(matches!(next(&mut socket).await, Message::Close(_)), "the watch's time is up");

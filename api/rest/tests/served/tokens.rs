@@ -31,7 +31,8 @@ async fn token(server: &Server, spec: Value) -> String {
 }
 
 fn part(token: &str, index: usize) -> Value {
-    api_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(index).unwrap()).unwrap()).unwrap()
+    api_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(index).unwrap()).unwrap())
+        .unwrap()
 }
 
 fn header(token: &str) -> Value {
@@ -60,10 +61,15 @@ async fn user(server: &Server, token: &str) -> Option<Value> {
 #[tokio::test]
 async fn a_token_speaks_for_its_account_and_has_no_rights_of_its_own() {
     let server = with_robot().await;
-    let asked = server.post(&format!("{ACCOUNTS}/robot/token"), &json!({"spec": {"expirationSeconds": 7200}})).await;
+    let asked = server
+        .post(&format!("{ACCOUNTS}/robot/token"), &json!({"spec": {"expirationSeconds": 7200}}))
+        .await;
     assert_eq!(asked.code, 201);
     let asked = asked.ok();
-    assert_eq!((&asked["kind"], &asked["metadata"]["name"]), (&json!("TokenRequest"), &json!("robot")));
+    assert_eq!(
+        (&asked["kind"], &asked["metadata"]["name"]),
+        (&json!("TokenRequest"), &json!("robot"))
+    );
     assert_eq!(asked["spec"]["audiences"], json!(["https://kubernetes.default.svc.cluster.local"]));
     assert!(asked["status"]["expirationTimestamp"].is_string());
     let token = asked["status"]["token"].as_str().unwrap();
@@ -73,10 +79,12 @@ async fn a_token_speaks_for_its_account_and_has_no_rights_of_its_own() {
 
     let user = user(&server, token).await.unwrap();
     assert_eq!(user["username"], "system:serviceaccount:default:robot");
-    let groups = json!(["system:serviceaccounts", "system:serviceaccounts:default", "system:authenticated"]);
+    let groups =
+        json!(["system:serviceaccounts", "system:serviceaccounts:default", "system:authenticated"]);
     assert_eq!(user["groups"], groups);
     assert_eq!(user["uid"], asked["metadata"]["uid"]);
-    let (code, reason, message) = server.as_bearer(token, Method::GET, PODS, &json!({})).await.refusal();
+    let (code, reason, message) =
+        server.as_bearer(token, Method::GET, PODS, &json!({})).await.refusal();
     assert_eq!((code, reason.as_str()), (403, "Forbidden"));
     let who = "User \"system:serviceaccount:default:robot\" cannot list resource \"pods\" in API group \"\"";
     assert!(message.contains(who), "{message}");
@@ -90,7 +98,10 @@ async fn a_token_ends_with_what_it_is_bound_to() {
     let (of_pod, of_account) = (token(&server, bound).await, token(&server, json!({})).await);
     let borne = user(&server, &of_pod).await.unwrap();
     assert_eq!(borne["extra"]["authentication.kubernetes.io/pod-name"], json!(["p"]));
-    assert_eq!(borne["extra"]["authentication.kubernetes.io/pod-uid"], json!([made["metadata"]["uid"]]));
+    assert_eq!(
+        borne["extra"]["authentication.kubernetes.io/pod-uid"],
+        json!([made["metadata"]["uid"]])
+    );
     server.delete(&format!("{PODS}/p"), &json!({"gracePeriodSeconds": 0})).await.ok();
     assert_eq!(user(&server, &of_pod).await, None);
     pod(&server, "p").await;
@@ -106,7 +117,10 @@ async fn only_a_pods_default_token_lasts_a_year() {
     const YEAR_S: i64 = 31_536_000;
     let server = with_robot().await;
     pod(&server, "p").await;
-    server.post("/api/v1/namespaces/default/secrets", &json!({"metadata": {"name": "p"}})).await.ok();
+    server
+        .post("/api/v1/namespaces/default/secrets", &json!({"metadata": {"name": "p"}}))
+        .await
+        .ok();
     for (kind, asked_s, audiences, life_s) in [
         (Some("Pod"), 3607, json!([]), YEAR_S),
         (Some("Pod"), 3607, json!([API]), YEAR_S),
@@ -117,18 +131,24 @@ async fn only_a_pods_default_token_lasts_a_year() {
         (None, 3607, json!([]), 3607),
     ] {
         let bound = kind.map(|kind| json!({"kind": kind, "apiVersion": "v1", "name": "p"}));
-        let spec = json!({"boundObjectRef": bound, "expirationSeconds": asked_s, "audiences": audiences});
-        let answer = server.post(&format!("{ACCOUNTS}/robot/token"), &json!({"spec": spec})).await.ok();
+        let spec =
+            json!({"boundObjectRef": bound, "expirationSeconds": asked_s, "audiences": audiences});
+        let answer =
+            server.post(&format!("{ACCOUNTS}/robot/token"), &json!({"spec": spec})).await.ok();
         let token = answer["status"]["token"].as_str().unwrap();
         let claims = claims(token);
         let issued_s = claims["iat"].as_i64().unwrap();
         assert_eq!(claims["exp"].as_i64(), Some(issued_s + life_s), "{spec}");
-        assert_eq!(claims["kubernetes.io"]["warnafter"].as_i64(), (life_s == YEAR_S).then_some(issued_s + asked_s));
+        assert_eq!(
+            claims["kubernetes.io"]["warnafter"].as_i64(),
+            (life_s == YEAR_S).then_some(issued_s + asked_s)
+        );
         assert!(user(&server, token).await.is_some());
 
         // Nodes renew by these two.
         assert_eq!(answer["spec"]["expirationSeconds"].as_i64(), Some(asked_s));
-        let reported_us = api_types::time::parse(answer["status"]["expirationTimestamp"].as_str().unwrap());
+        let reported_us =
+            api_types::time::parse(answer["status"]["expirationTimestamp"].as_str().unwrap());
         assert_eq!(reported_us, Some((issued_s + asked_s) * 1_000_000));
     }
 }
@@ -173,13 +193,35 @@ async fn requests_that_make_no_sense_are_refused() {
         .post(PODS, &json!({"metadata": {"name": "other"}, "spec": {"containers": [{"name": "c", "image": "i"}]}}))
         .await
         .ok();
-    let bound = |kind: &str, name: &str| json!({"spec": {"boundObjectRef": {"kind": kind, "name": name}}});
-    let stranger = json!({"spec": {"boundObjectRef": {"kind": "Pod", "name": "p", "uid": "another"}}});
+    let bound =
+        |kind: &str, name: &str| json!({"spec": {"boundObjectRef": {"kind": kind, "name": name}}});
+    let stranger =
+        json!({"spec": {"boundObjectRef": {"kind": "Pod", "name": "p", "uid": "another"}}});
     let cases = [
-        ("robot", json!({"spec": {"expirationSeconds": 60}}), 422, "may not specify a duration less than 10 minutes"),
-        ("robot", json!({"spec": {"expirationSeconds": 1_i64 << 33}}), 422, "larger than 2^32 seconds"),
-        ("robot", json!({"metadata": {"name": "x"}}), 422, "must match the service account name if specified"),
-        ("robot", json!({"metadata": {"uid": "x"}}), 409, "does not match the UID of the service account"),
+        (
+            "robot",
+            json!({"spec": {"expirationSeconds": 60}}),
+            422,
+            "may not specify a duration less than 10 minutes",
+        ),
+        (
+            "robot",
+            json!({"spec": {"expirationSeconds": 1_i64 << 33}}),
+            422,
+            "larger than 2^32 seconds",
+        ),
+        (
+            "robot",
+            json!({"metadata": {"name": "x"}}),
+            422,
+            "must match the service account name if specified",
+        ),
+        (
+            "robot",
+            json!({"metadata": {"uid": "x"}}),
+            409,
+            "does not match the UID of the service account",
+        ),
         ("robot", bound("Pod", "none"), 404, "pods \"none\" not found"),
         ("robot", bound("Pod", "other"), 400, "pod running with different serviceaccount name"),
         ("robot", bound("ConfigMap", "c"), 400, "cannot bind token to object of type"),
@@ -187,7 +229,8 @@ async fn requests_that_make_no_sense_are_refused() {
         ("none", json!({}), 404, "serviceaccounts \"none\" not found"),
     ];
     for (account, request, expected, says) in cases {
-        let (code, _, message) = server.post(&format!("{ACCOUNTS}/{account}/token"), &request).await.refusal();
+        let (code, _, message) =
+            server.post(&format!("{ACCOUNTS}/{account}/token"), &request).await.refusal();
         assert!(code == expected && message.contains(says), "{request}: {code} {message}");
     }
 }
@@ -218,12 +261,19 @@ async fn tokens_are_reviewed_for_others() {
         (keys.content_type(), &keys.headers["cache-control"]),
         ("application/jwk-set+json", &"public, max-age=3600".parse().unwrap())
     );
-    let kinds: Vec<Value> =
-        keys.ok()["keys"].as_array().unwrap().iter().map(|key| json!([key["kty"], key["alg"], key["kid"]])).collect();
+    let kinds: Vec<Value> = keys.ok()["keys"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|key| json!([key["kty"], key["alg"], key["kid"]]))
+        .collect();
     assert_eq!(kinds, [json!(["EC", "ES256", "test"]), json!(["OKP", "EdDSA", "old"])]);
     let configuration = server.get("/.well-known/openid-configuration").await.ok();
     assert_eq!(configuration["issuer"], "https://kubernetes.default.svc.cluster.local");
-    assert_eq!(configuration["jwks_uri"], "https://kubernetes.default.svc.cluster.local/openid/v1/jwks");
+    assert_eq!(
+        configuration["jwks_uri"],
+        "https://kubernetes.default.svc.cluster.local/openid/v1/jwks"
+    );
     assert_eq!(configuration["id_token_signing_alg_values_supported"], json!(["ES256", "EdDSA"]));
 }
 
@@ -235,8 +285,7 @@ async fn everybody_finds_the_keys_where_a_binding_says_so() {
     }
     let group = |name: &str| json!([{"kind": "Group", "apiGroup": "rbac.authorization.k8s.io", "name": name}]);
     let role = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "system:service-account-issuer-discovery"});
-    let mut binding =
-        json!({"metadata": {"name": "oidc"}, "roleRef": role, "subjects": group("system:serviceaccounts")});
+    let mut binding = json!({"metadata": {"name": "oidc"}, "roleRef": role, "subjects": group("system:serviceaccounts")});
     let bindings = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
     server.post(bindings, &binding).await.ok();
     assert_eq!(server.as_user(None, Method::GET, "/openid/v1/jwks").await.code, 401);
@@ -252,7 +301,8 @@ async fn everybody_finds_the_keys_where_a_binding_says_so() {
 async fn issuers_are_configured_and_older_tokens_stay_good() {
     let plain = with_robot().await;
     let older = token(&plain, json!({})).await;
-    let list = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<String>>();
+    let list =
+        |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<String>>();
     let issuer = Issuer {
         urls: list(&["https://oidc.example.com", "https://before.example.com"]),
         jwks_uri: Some("https://keys.example.com/jwks".to_owned()),
@@ -268,7 +318,10 @@ async fn issuers_are_configured_and_older_tokens_stay_good() {
     let newer = token(&server, json!({})).await;
     assert_eq!(header(&newer), json!({"alg": "ES256", "kid": "test"}));
     let claims = claims(&newer);
-    assert_eq!((&claims["iss"], &claims["aud"]), (&json!("https://oidc.example.com"), &json!(["api"])));
+    assert_eq!(
+        (&claims["iss"], &claims["aud"]),
+        (&json!("https://oidc.example.com"), &json!(["api"]))
+    );
     for token in [&older, &during, &newer] {
         assert!(user(&server, token).await.is_some(), "{token}");
     }

@@ -11,7 +11,8 @@ use crate::server::{Server, Watch};
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 async fn make(server: &Server, name: &str) -> u64 {
-    let made = server.post(MAPS, &json!({"metadata": {"name": name}, "data": {"k": "1"}})).await.ok();
+    let made =
+        server.post(MAPS, &json!({"metadata": {"name": name}, "data": {"k": "1"}})).await.ok();
     made["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap()
 }
 
@@ -21,7 +22,10 @@ async fn a_watch_goes_on_from_its_revision() {
     let first = make(&server, "a").await;
     make(&server, "b").await;
     let mut watch = server.watch(&format!("{MAPS}?watch=true&resourceVersion={first}")).await;
-    server.patch(&format!("{MAPS}/a"), "application/merge-patch+json", &json!({"data": {"k": "2"}})).await.ok();
+    server
+        .patch(&format!("{MAPS}/a"), "application/merge-patch+json", &json!({"data": {"k": "2"}}))
+        .await
+        .ok();
     server.delete(&format!("{MAPS}/b"), &json!({})).await.ok();
     assert_eq!(watch.names(3).await, ["ADDED b", "MODIFIED a", "DELETED b"]);
 }
@@ -56,8 +60,11 @@ async fn initial_events_end_with_a_bookmark() {
     make(&server, "c").await;
     assert_eq!(watch.names(1).await, ["ADDED c"]);
 
-    let mut silent =
-        server.watch(&format!("{MAPS}?watch=true&sendInitialEvents=false&resourceVersionMatch=NotOlderThan")).await;
+    let mut silent = server
+        .watch(&format!(
+            "{MAPS}?watch=true&sendInitialEvents=false&resourceVersionMatch=NotOlderThan"
+        ))
+        .await;
     make(&server, "d").await;
     assert_eq!(silent.names(1).await, ["ADDED d"]);
 
@@ -92,14 +99,24 @@ async fn a_revision_that_is_gone_ends_the_watch_with_410() {
 async fn an_object_enters_and_leaves_a_selection() {
     let server = Server::new().await;
     let begun = make(&server, "a").await;
-    let mut watch =
-        server.watch(&format!("{MAPS}?watch=true&resourceVersion={begun}&labelSelector=tier%3Dfront")).await;
+    let mut watch = server
+        .watch(&format!("{MAPS}?watch=true&resourceVersion={begun}&labelSelector=tier%3Dfront"))
+        .await;
     let label = |value: Value| json!({"metadata": {"labels": {"tier": value}}});
     for value in [json!("front"), json!("front"), json!("back"), json!("middle")] {
-        server.patch(&format!("{MAPS}/a"), "application/merge-patch+json", &label(value)).await.ok();
+        server
+            .patch(&format!("{MAPS}/a"), "application/merge-patch+json", &label(value))
+            .await
+            .ok();
     }
-    server.patch(&format!("{MAPS}/a"), "application/merge-patch+json", &json!({"data": {"k": "3"}})).await.ok();
-    let back = server.patch(&format!("{MAPS}/a"), "application/merge-patch+json", &label(json!("front"))).await.ok();
+    server
+        .patch(&format!("{MAPS}/a"), "application/merge-patch+json", &json!({"data": {"k": "3"}}))
+        .await
+        .ok();
+    let back = server
+        .patch(&format!("{MAPS}/a"), "application/merge-patch+json", &label(json!("front")))
+        .await
+        .ok();
     assert_eq!(watch.names(2).await, ["ADDED a", "DELETED a"]);
     let event = watch.next().await.unwrap();
     assert_eq!(event["type"], "ADDED");
@@ -119,7 +136,13 @@ async fn bookmarks_come_each_minute_and_the_end_when_it_is_due() {
     let mut revisions = Vec::new();
     while let Some(event) = watch.next().await {
         assert_eq!(event["type"], "BOOKMARK");
-        revisions.push(event["object"]["metadata"]["resourceVersion"].as_str().unwrap().parse::<u64>().unwrap());
+        revisions.push(
+            event["object"]["metadata"]["resourceVersion"]
+                .as_str()
+                .unwrap()
+                .parse::<u64>()
+                .unwrap(),
+        );
     }
     assert_eq!(revisions, [begun + 1, begun + 1], "one after a minute, one at the end");
 }
@@ -128,17 +151,28 @@ async fn bookmarks_come_each_minute_and_the_end_when_it_is_due() {
 async fn a_watch_of_a_node_gets_its_own_pods() {
     const PODS: &str = "/api/v1/namespaces/default/pods";
     let server = Server::new().await;
-    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await.ok();
+    server
+        .post(
+            "/api/v1/namespaces/default/serviceaccounts",
+            &json!({"metadata": {"name": "default"}}),
+        )
+        .await
+        .ok();
     let pod = |name: &str, node: &str| json!({"metadata": {"name": name}, "spec": {"nodeName": node, "containers": [{"name": "c", "image": "i"}]}});
-    let of_node = |node: &str| format!("/api/v1/pods?watch=true&fieldSelector=spec.nodeName%3D{node}");
-    let (mut one, mut two) = (server.watch(&of_node("one")).await, server.watch(&of_node("two")).await);
+    let of_node =
+        |node: &str| format!("/api/v1/pods?watch=true&fieldSelector=spec.nodeName%3D{node}");
+    let (mut one, mut two) =
+        (server.watch(&of_node("one")).await, server.watch(&of_node("two")).await);
     for (name, node) in [("a", "one"), ("b", "two"), ("c", "")] {
         server.post(PODS, &pod(name, node)).await.ok();
     }
     assert_eq!(one.names(1).await, ["ADDED a"]);
     assert_eq!(two.names(1).await, ["ADDED b"]);
     server
-        .post(&format!("{PODS}/c/binding"), &json!({"metadata": {"name": "c"}, "target": {"name": "two"}}))
+        .post(
+            &format!("{PODS}/c/binding"),
+            &json!({"metadata": {"name": "c"}, "target": {"name": "two"}}),
+        )
         .await
         .ok();
     server.post(PODS, &pod("d", "one")).await.ok();
@@ -160,7 +194,10 @@ async fn a_watch_of_a_name_loses_nothing_while_it_is_not_read() {
             tokio::task::yield_now().await;
         }
         for change in 0..changes {
-            assert_eq!(watch.next().await.unwrap()["object"]["data"]["k"], format!("{round}.{change}"));
+            assert_eq!(
+                watch.next().await.unwrap()["object"]["data"]["k"],
+                format!("{round}.{change}")
+            );
         }
     }
     assert_eq!(server.watch(&path).await.next().await.unwrap()["object"]["data"]["k"], "0.0");
@@ -179,7 +216,10 @@ async fn a_watch_of_a_namespace_loses_no_large_event() {
         for name in &names {
             for collection in [OTHERS, MAPS] {
                 server
-                    .post(collection, &json!({"metadata": {"name": name}, "data": {"k": "x".repeat(bytes)}}))
+                    .post(
+                        collection,
+                        &json!({"metadata": {"name": name}, "data": {"k": "x".repeat(bytes)}}),
+                    )
                     .await
                     .ok();
                 tokio::task::yield_now().await;
@@ -195,7 +235,9 @@ async fn a_watch_of_a_namespace_loses_no_large_event() {
 async fn an_indexed_watch_survives_full_queues_and_split_revisions() {
     let server = Server::new().await;
     let first = make(&server, "other").await;
-    let path = format!("/api/v1/configmaps?watch=true&fieldSelector=metadata.name%3Da&resourceVersion={first}");
+    let path = format!(
+        "/api/v1/configmaps?watch=true&fieldSelector=metadata.name%3Da&resourceVersion={first}"
+    );
     let mut watch = server.watch(&path).await;
     let mut count = 0;
     // Installed revisions are read from disk, and the large ones in parts. Without its own name, the watch has nothing to read.
@@ -211,7 +253,12 @@ async fn an_indexed_watch_survives_full_queues_and_split_revisions() {
                     expected.push(format!("n{number}"));
                 }
                 let key = format!("/registry/core/configmaps/n{number}/{name}").into();
-                Op::Put(Put { key, value: Some(object.to_string().into()), lease: Some(0), want_previous: false })
+                Op::Put(Put {
+                    key,
+                    value: Some(object.to_string().into()),
+                    lease: Some(0),
+                    want_previous: false,
+                })
             };
             let then = (count..count + keys).map(put).collect();
             server.store.install(vec![Command::EtcdTxn(Txn { then, ..Txn::default() })]);
@@ -239,7 +286,9 @@ async fn a_sleeping_watch_outlives_a_compaction_and_gets_bookmarks() {
     ] {
         let server = Server::new().await;
         let first = make(&server, "first").await;
-        let path = format!("/api/v1/{selection}watch=true&allowWatchBookmarks=true&resourceVersion={first}");
+        let path = format!(
+            "/api/v1/{selection}watch=true&allowWatchBookmarks=true&resourceVersion={first}"
+        );
         let response = server.open(Method::GET, &path, &[], "").await;
         let mut watch = Watch::of(response.into_body(), std::time::Duration::from_secs(200));
         let write_others = async {
@@ -247,7 +296,10 @@ async fn a_sleeping_watch_outlives_a_compaction_and_gets_bookmarks() {
                 make(&server, &format!("other-{number}")).await;
                 tokio::task::yield_now().await;
             }
-            server.post("/api/v1/namespaces/default/secrets", &json!({"metadata": {"name": "a"}})).await.ok();
+            server
+                .post("/api/v1/namespaces/default/secrets", &json!({"metadata": {"name": "a"}}))
+                .await
+                .ok();
             let last = server.store.snapshot().revision();
             server.store.drop_old();
             server.store.drop_old();
@@ -256,8 +308,15 @@ async fn a_sleeping_watch_outlives_a_compaction_and_gets_bookmarks() {
             last
         };
         let (bookmark, last) = tokio::join!(watch.next(), write_others);
-        assert_eq!(bookmark.unwrap()["object"]["metadata"]["resourceVersion"], last.to_string(), "{selection}");
-        server.post("/api/v1/namespaces/kube-system/configmaps", &json!({"metadata": {"name": "a"}})).await.ok();
+        assert_eq!(
+            bookmark.unwrap()["object"]["metadata"]["resourceVersion"],
+            last.to_string(),
+            "{selection}"
+        );
+        server
+            .post("/api/v1/namespaces/kube-system/configmaps", &json!({"metadata": {"name": "a"}}))
+            .await
+            .ok();
         assert_eq!(watch.names(1).await, ["ADDED a"], "{selection}");
     }
 }

@@ -25,9 +25,9 @@ async fn apply(server: &Server, path: &str, config: &str) -> Answer {
 
 async fn with_deployment() -> Server {
     let server = Server::new().await;
-    let template =
-        json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "nginx:1"}]}});
-    let spec = json!({"replicas": 1, "selector": {"matchLabels": {"a": "b"}}, "template": template});
+    let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "nginx:1"}]}});
+    let spec =
+        json!({"replicas": 1, "selector": {"matchLabels": {"a": "b"}}, "template": template});
     let path = format!("{DEPLOYMENTS}?fieldManager=maker");
     server.post(&path, &json!({"metadata": {"name": "d"}, "spec": spec})).await.ok();
     server
@@ -37,7 +37,10 @@ async fn with_deployment() -> Server {
 async fn a_generated_name_is_a_label() {
     let server = Server::new().await;
     for (length, expected) in [(10, 15), (58, 63), (59, 63), (200, 63)] {
-        let made = server.post(MAPS, &json!({"metadata": {"generateName": "x".repeat(length)}})).await.ok();
+        let made = server
+            .post(MAPS, &json!({"metadata": {"generateName": "x".repeat(length)}}))
+            .await
+            .ok();
         assert_eq!(made["metadata"]["name"].as_str().unwrap().len(), expected, "of {length}");
     }
 }
@@ -48,8 +51,7 @@ async fn a_client_is_told_when_every_generated_name_is_taken() {
     let object = json!({"metadata": {"generateName": "x-"}});
     server.post(MAPS, &object).await.ok();
     let answer = server.post(MAPS, &object).await;
-    let message =
-        "configmaps \"x-bbbbb\" already exists, the server was not able to generate a unique name for the object";
+    let message = "configmaps \"x-bbbbb\" already exists, the server was not able to generate a unique name for the object";
     assert_eq!(answer.refusal(), (409, "AlreadyExists".to_owned(), message.to_owned()));
     assert_eq!(answer.headers["retry-after"], "1");
 }
@@ -71,7 +73,11 @@ async fn a_name_is_taken_until_its_object_is_deleted() {
 #[tokio::test]
 async fn what_brings_a_revision_is_not_created() {
     let server = Server::new().await;
-    let refused = (500, String::new(), "resourceVersion should not be set on objects to be created".to_owned());
+    let refused = (
+        500,
+        String::new(),
+        "resourceVersion should not be set on objects to be created".to_owned(),
+    );
     let old = map(json!({"name": "old", "resourceVersion": "5"}));
     assert_eq!(server.post(MAPS, &old).await.refusal(), refused);
     assert_eq!(server.get(&format!("{MAPS}/old")).await.code, 404);
@@ -87,8 +93,13 @@ async fn a_configuration_of_an_object_that_is_gone_makes_no_new_one() {
     let path = format!("{MAPS}/gone?fieldManager=m");
     let other = map(json!({"name": "gone", "uid": UID}));
     let (code, reason, message) = apply(&server, &path, &other.to_string()).await.refusal();
-    let why = format!("uid mismatch: the provided object specified uid {UID}, and no existing object was found");
-    assert!(code == 409 && reason == "Conflict" && message.contains(&why), "{code} {reason} {message}");
+    let why = format!(
+        "uid mismatch: the provided object specified uid {UID}, and no existing object was found"
+    );
+    assert!(
+        code == 409 && reason == "Conflict" && message.contains(&why),
+        "{code} {reason} {message}"
+    );
     assert_eq!(server.get(&format!("{MAPS}/gone")).await.code, 404);
     // A revision says nothing about an object that does not exist.
     let versioned = map(json!({"name": "gone", "resourceVersion": "5"}));
@@ -101,10 +112,15 @@ async fn another_uid_is_a_conflict_in_put_and_invalid_in_patch() {
     server.post(MAPS, &map(json!({"name": "a"}))).await.ok();
     let (path, other) = (format!("{MAPS}/a"), map(json!({"name": "a", "uid": UID})));
     let conflict = server.put(&path, &other).await.refusal();
-    assert!(conflict.0 == 409 && conflict.2.contains("Precondition failed: UID in precondition"), "{conflict:?}");
+    assert!(
+        conflict.0 == 409 && conflict.2.contains("Precondition failed: UID in precondition"),
+        "{conflict:?}"
+    );
     let patched = server.patch(&path, MERGE, &json!({"metadata": {"uid": UID}})).await;
     let applied = apply(&server, &format!("{path}?fieldManager=m"), &other.to_string()).await;
-    let expected = format!("ConfigMap \"a\" is invalid: metadata.uid: Invalid value: \"{UID}\": field is immutable");
+    let expected = format!(
+        "ConfigMap \"a\" is invalid: metadata.uid: Invalid value: \"{UID}\": field is immutable"
+    );
     for answer in [patched, applied] {
         assert_eq!(answer.refusal(), (422, "Invalid".to_owned(), expected.clone()));
     }
@@ -133,7 +149,8 @@ async fn an_empty_list_of_managers_clears_ownership_in_every_write() {
     let path = format!("{MAPS}/a");
     for empty in [json!([{}]), json!([])] {
         let patch = json!({"metadata": {"managedFields": empty}});
-        let operations = json!([{"op": "replace", "path": "/metadata/managedFields", "value": empty}]);
+        let operations =
+            json!([{"op": "replace", "path": "/metadata/managedFields", "value": empty}]);
         let whole = map(json!({"name": "a", "managedFields": empty}));
         for (method, media_type, body) in [
             (Method::PUT, JSON, &whole),
@@ -143,7 +160,10 @@ async fn an_empty_list_of_managers_clears_ownership_in_every_write() {
         ] {
             let made = server.post(MAPS, &map(json!({"name": "a"}))).await.ok();
             assert!(made["metadata"]["managedFields"].is_array());
-            let cleared = server.send(method, &path, &[("content-type", media_type)], body.to_string()).await.ok();
+            let cleared = server
+                .send(method, &path, &[("content-type", media_type)], body.to_string())
+                .await
+                .ok();
             assert_eq!(cleared["metadata"].get("managedFields"), None, "{media_type} {empty}");
             server.delete(&path, &json!({})).await.ok();
         }
@@ -164,21 +184,28 @@ fn owners(deployment: &Value) -> Vec<(String, String, String)> {
 async fn a_scale_is_applied_like_an_object() {
     let server = with_deployment().await;
     let (object, scale) = (format!("{DEPLOYMENTS}/d"), format!("{DEPLOYMENTS}/d/scale"));
-    let config = "apiVersion: autoscaling/v1\nkind: Scale\nmetadata: {name: d}\nspec: {replicas: 3}\n";
+    let config =
+        "apiVersion: autoscaling/v1\nkind: Scale\nmetadata: {name: d}\nspec: {replicas: 3}\n";
     let (code, reason, _) = apply(&server, &scale, config).await.refusal();
     assert_eq!((code, reason.as_str()), (422, "Invalid"), "without a manager");
-    let (code, _, message) = apply(&server, &format!("{scale}?fieldManager=one"), config).await.refusal();
+    let (code, _, message) =
+        apply(&server, &format!("{scale}?fieldManager=one"), config).await.refusal();
     assert!(
-        code == 409 && message.contains("conflict with \"maker\"") && message.ends_with(": .spec.replicas"),
+        code == 409
+            && message.contains("conflict with \"maker\"")
+            && message.ends_with(": .spec.replicas"),
         "{message}"
     );
 
     let forced = apply(&server, &format!("{scale}?fieldManager=one&force=true"), config).await.ok();
     assert_eq!((&forced["kind"], &forced["spec"]["replicas"]), (&json!("Scale"), &json!(3)));
-    let owner = |manager: &str, operation: &str| vec![(manager.to_owned(), operation.to_owned(), "scale".to_owned())];
+    let owner = |manager: &str, operation: &str| {
+        vec![(manager.to_owned(), operation.to_owned(), "scale".to_owned())]
+    };
     assert_eq!(owners(&server.get(&object).await.ok()), owner("one", "Apply"));
     let main = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: d}\nspec: {replicas: 5}\n";
-    let (code, _, message) = apply(&server, &format!("{object}?fieldManager=two"), main).await.refusal();
+    let (code, _, message) =
+        apply(&server, &format!("{object}?fieldManager=two"), main).await.refusal();
     assert!(code == 409 && message.contains("\"one\" with subresource \"scale\""), "{message}");
 
     let operations = json!([{"op": "replace", "path": "/spec/replicas", "value": 4}]);
@@ -187,7 +214,8 @@ async fn a_scale_is_applied_like_an_object() {
         (5, MERGE, json!({"spec": {"replicas": 5}})),
         (6, STRATEGIC, json!({"spec": {"replicas": 6}})),
     ] {
-        let scaled = server.patch(&format!("{scale}?fieldManager=three"), media_type, &patch).await.ok();
+        let scaled =
+            server.patch(&format!("{scale}?fieldManager=three"), media_type, &patch).await.ok();
         assert_eq!(scaled["spec"]["replicas"], replicas, "{media_type}");
         assert_eq!(owners(&server.get(&object).await.ok()), owner("three", "Update"));
     }
@@ -219,23 +247,30 @@ async fn patches_that_make_no_sense_are_explained_in_full() {
     let patch = json!({"spec": {"template": {"spec": {"containers": [{"image": "nginx:2"}]}}}});
     assert_eq!(
         server.patch(&path, STRATEGIC, &patch).await.refusal(),
-        (500, String::new(), "map: map[image:nginx:2] does not contain declared merge key: name".to_owned())
+        (
+            500,
+            String::new(),
+            "map: map[image:nginx:2] does not contain declared merge key: name".to_owned()
+        )
     );
     let container = json!({"name": "c", "ports": [{"containerPort": 1}, {"containerPort": 1}], "env": [{"name": "A"}, {"name": "A"}]});
     let config = json!({
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "d"},
         "spec": {"template": {"spec": {"containers": [container]}}},
     });
-    let (code, _, message) = apply(&server, &format!("{path}?fieldManager=m"), &config.to_string()).await.refusal();
+    let (code, _, message) =
+        apply(&server, &format!("{path}?fieldManager=m"), &config.to_string()).await.refusal();
     assert_eq!((code, message.matches("duplicate entries for key").count()), (500, 2), "{message}");
 }
 
 #[tokio::test]
 async fn fractions_of_binary_amounts_are_kept() {
     let server = Server::new().await;
-    let hard = json!({"requests.memory": "1.2Gi", "limits.memory": "0.5Gi", "requests.cpu": "0.0001"});
+    let hard =
+        json!({"requests.memory": "1.2Gi", "limits.memory": "0.5Gi", "requests.cpu": "0.0001"});
     let path = "/api/v1/namespaces/default/resourcequotas";
-    let quota = server.post(path, &json!({"metadata": {"name": "q"}, "spec": {"hard": hard}})).await.ok();
+    let quota =
+        server.post(path, &json!({"metadata": {"name": "q"}, "spec": {"hard": hard}})).await.ok();
     let expected = json!({"requests.memory": "1288490188800m", "limits.memory": "512Mi", "requests.cpu": "1m"});
     assert_eq!(quota["spec"]["hard"], expected);
 }
@@ -253,7 +288,8 @@ async fn the_same_text_applied_again_is_no_write() {
             json!({"kind": "RoleBinding", "roleRef": {"kind": "Role", "name": "r"}, "subjects": subjects}),
         ),
     ] {
-        (config["apiVersion"], config["metadata"]) = (group.split_once('/').unwrap().1.into(), json!({"name": "a"}));
+        (config["apiVersion"], config["metadata"]) =
+            (group.split_once('/').unwrap().1.into(), json!({"name": "a"}));
         let path = format!("/{group}/namespaces/default/{plural}/a?fieldManager=m");
         let mut stored = server.patch(&path, "application/apply-patch+yaml", &config).await.ok();
         stored["metadata"]["managedFields"][0]["time"] = json!("2001-01-01T00:00:00Z");
@@ -272,7 +308,14 @@ async fn a_retried_removal_of_the_last_finalizer_shows_none() {
     server.send(Method::DELETE, path, &[], String::new()).await.ok();
 
     let headers = [("content-type", "application/merge-patch+json"), ("idempotency-key", "one")];
-    let patch = || server.send(Method::PATCH, path, &headers, json!({"metadata": {"finalizers": null}}).to_string());
+    let patch = || {
+        server.send(
+            Method::PATCH,
+            path,
+            &headers,
+            json!({"metadata": {"finalizers": null}}).to_string(),
+        )
+    };
     let first = patch().await.ok();
     let retried = patch().await.ok();
     for field in ["finalizers", "resourceVersion", "uid"] {
@@ -290,7 +333,8 @@ async fn request_id_is_ignored_with_a_warning_during_an_upgrade() {
         .await;
     let headers = [("content-type", "application/json"), ("idempotency-key", "one")];
     let body = json!({"metadata": {"name": "a"}}).to_string();
-    let answer = server.send(Method::POST, "/api/v1/namespaces/default/configmaps", &headers, body).await;
+    let answer =
+        server.send(Method::POST, "/api/v1/namespaces/default/configmaps", &headers, body).await;
     assert_eq!(answer.ok()["metadata"]["name"], "a");
     assert!(answer.headers["warning"].to_str().unwrap().contains("Idempotency-Key is ignored"));
 }

@@ -46,7 +46,12 @@ impl<'a> Diff<'a> {
 
 /// What became of the fields of an object, but of those that nobody owns and of everything below `reset`. `old` is absent for
 /// a create; then the structs that the kind holds in place count as there, as they are in Go.
-pub(super) fn diff<'a>(schema: Schema<'a>, old: Option<&Value>, new: &Value, reset: &[&[&str]]) -> Diff<'a> {
+pub(super) fn diff<'a>(
+    schema: Schema<'a>,
+    old: Option<&Value>,
+    new: &Value,
+    reset: &[&[&str]],
+) -> Diff<'a> {
     let walk = Walk { definitions: schema.definitions() };
     let sides = OldAndNew { old: old.and_then(Value::as_object), new: new.as_object() };
     walk.fields(schema.root, sides, Implied { old: true, new: true }, reset, Level::Object)
@@ -73,7 +78,10 @@ impl<'v> OldAndNew<'v, Value> {
     }
 
     fn maps(self) -> OldAndNew<'v, Map> {
-        OldAndNew { old: self.old.and_then(Value::as_object), new: self.new.and_then(Value::as_object) }
+        OldAndNew {
+            old: self.old.and_then(Value::as_object),
+            new: self.new.and_then(Value::as_object),
+        }
     }
 }
 
@@ -130,12 +138,20 @@ impl<'a> Walk<'a> {
                 || (field.required
                     && field.is_null_when_zero()
                     && matches!(field.granularity, Granularity::Keyed { .. } | Granularity::Set));
-            let implied = Implied { old: implied.old && comes_with_owner, new: implied.new && comes_with_owner };
+            let implied = Implied {
+                old: implied.old && comes_with_owner,
+                new: implied.new && comes_with_owner,
+            };
             let below = tails(reset, name);
             let inner = match field.granularity {
-                Granularity::Struct(index) if level == Level::Object && name == "metadata" => {
-                    self.fields(self.definitions.at(index), pair.maps(), implied, &below, Level::Metadata)
-                }
+                Granularity::Struct(index) if level == Level::Object && name == "metadata" => self
+                    .fields(
+                        self.definitions.at(index),
+                        pair.maps(),
+                        implied,
+                        &below,
+                        Level::Metadata,
+                    ),
                 _ => self.value(&field.granularity, pair, implied, &below),
             };
             diff.push(Cow::Borrowed(field.path_element()), inner);
@@ -153,19 +169,24 @@ impl<'a> Walk<'a> {
     ) -> Diff<'a> {
         // What is owned in parts has none while it is null.
         // It is still there, though: its owners keep it.
-        let implied_null = Implied { new: implied.new || sides.new.is_some_and(Value::is_null), ..implied };
+        let implied_null =
+            Implied { new: implied.new || sides.new.is_some_and(Value::is_null), ..implied };
         let sides = if *granularity == Granularity::Leaf { sides } else { sides.without_nulls() };
         match granularity {
             Granularity::Leaf => leaf(sides),
             Granularity::Struct(_) | Granularity::Map(_) => {
-                if !sides.old.is_none_or(Value::is_object) || !sides.new.is_none_or(Value::is_object) {
+                if !sides.old.is_none_or(Value::is_object)
+                    || !sides.new.is_none_or(Value::is_object)
+                {
                     return leaf(sides);
                 }
                 let maps = sides.maps();
                 let mut diff = match granularity {
                     Granularity::Struct(index) => {
-                        let inner =
-                            Implied { old: implied.old || maps.old.is_some(), new: implied.new || maps.new.is_some() };
+                        let inner = Implied {
+                            old: implied.old || maps.old.is_some(),
+                            new: implied.new || maps.new.is_some(),
+                        };
                         self.fields(self.definitions.at(*index), maps, inner, reset, Level::Below)
                     }
                     Granularity::Map(inner) => self.entries(inner, maps),
@@ -175,7 +196,8 @@ impl<'a> Walk<'a> {
                 diff
             }
             Granularity::Set | Granularity::Keyed { .. } => {
-                if !sides.old.is_none_or(Value::is_array) || !sides.new.is_none_or(Value::is_array) {
+                if !sides.old.is_none_or(Value::is_array) || !sides.new.is_none_or(Value::is_array)
+                {
                     return leaf(sides);
                 }
                 let old = sides.old.and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
@@ -197,7 +219,13 @@ impl<'a> Walk<'a> {
         diff
     }
 
-    fn entry(&self, granularity: &'a Granularity, name: &str, pair: OldAndNew<'_, Value>, diff: &mut Diff<'a>) {
+    fn entry(
+        &self,
+        granularity: &'a Granularity,
+        name: &str,
+        pair: OldAndNew<'_, Value>,
+        diff: &mut Diff<'a>,
+    ) {
         let mut below = self.value(granularity, pair, Implied::default(), &[]);
         // An entry that is null has owners too.
         below.removed.member |= pair.old.is_some_and(Value::is_null) && pair.new.is_none();
@@ -240,7 +268,9 @@ fn container(diff: &mut Diff<'_>, sides: OldAndNew<'_, Value>, implied: Implied)
 fn leaf<'a>(sides: OldAndNew<'_, Value>) -> Diff<'a> {
     match (sides.old, sides.new) {
         (Some(_), None) => Diff { removed: FieldSet::leaf(), ..Diff::default() },
-        (old, Some(new)) if old != Some(new) => Diff { written: FieldSet::leaf(), ..Diff::default() },
+        (old, Some(new)) if old != Some(new) => {
+            Diff { written: FieldSet::leaf(), ..Diff::default() }
+        }
         _ => Diff::default(),
     }
 }
@@ -251,7 +281,9 @@ fn set_items<'a>(old: &[Value], new: &[Value]) -> Diff<'a> {
     }
     let set_of = |items: &[Value]| {
         let mut set = FieldSet::default();
-        items.iter().for_each(|item| set.push(Cow::Owned(path_element::of_value(item)), FieldSet::leaf()));
+        items
+            .iter()
+            .for_each(|item| set.push(Cow::Owned(path_element::of_value(item)), FieldSet::leaf()));
         set.sort();
         set
     };
@@ -270,7 +302,10 @@ fn each_pair(sides: OldAndNew<'_, Map>, mut visit: impl FnMut(&str, OldAndNew<'_
     if let Some(new) = sides.new {
         let mut guess = sides.old.map(|old| old.iter().peekable());
         for (name, value) in new {
-            let next = guess.as_mut().and_then(|g| g.next_if(|(own, _)| *own == name)).map(|(_, value)| value);
+            let next = guess
+                .as_mut()
+                .and_then(|g| g.next_if(|(own, _)| *own == name))
+                .map(|(_, value)| value);
             let old = next.or_else(|| sides.old.and_then(|old| old.get(name)));
             shared += usize::from(old.is_some());
             visit(name, OldAndNew { old, new: Some(value) });
@@ -335,7 +370,9 @@ impl<'a, 'v> Matcher<'a, 'v> {
     fn new(keys: &'a [Key], items: &'v [Value]) -> Self {
         let index = (items.len() > SCAN_MAX).then(|| {
             let mut index = BTreeMap::<_, Matches<'_>>::new();
-            items.iter().for_each(|item| index.entry(path_element::of_item(keys, item)).or_default().push(item));
+            items.iter().for_each(|item| {
+                index.entry(path_element::of_item(keys, item)).or_default().push(item)
+            });
             index
         });
         Self { keys, items, index }
@@ -344,17 +381,23 @@ impl<'a, 'v> Matcher<'a, 'v> {
     /// The first item of each key.
     fn firsts(&self) -> impl Iterator<Item = &'v Value> {
         let is_first = |(at, item): &(usize, &Value)| {
-            !self.items[..*at].iter().any(|earlier| path_element::same_item(self.keys, earlier, item))
+            !self.items[..*at]
+                .iter()
+                .any(|earlier| path_element::same_item(self.keys, earlier, item))
         };
         let scanned = if self.index.is_some() { &[] } else { self.items };
-        let indexed = self.index.iter().flat_map(BTreeMap::values).filter_map(|matches| matches.first);
+        let indexed =
+            self.index.iter().flat_map(BTreeMap::values).filter_map(|matches| matches.first);
         indexed.chain(scanned.iter().enumerate().filter(is_first).map(|(_, item)| item))
     }
 
     /// The items with the keys of `wanted`.
     fn find(&self, wanted: &Value) -> Matches<'v> {
         if let Some(index) = &self.index {
-            return index.get(&path_element::of_item(self.keys, wanted)).cloned().unwrap_or_default();
+            return index
+                .get(&path_element::of_item(self.keys, wanted))
+                .cloned()
+                .unwrap_or_default();
         }
         let mut matches = Matches::default();
         let same = |item: &&Value| path_element::same_item(self.keys, item, wanted);
@@ -447,11 +490,13 @@ mod tests {
     #[test]
     fn items_with_the_same_keys_are_one_value() {
         let pod = |names: &[&str]| {
-            let aliases: Value = names.iter().map(|name| json!({"ip": "a", "hostnames": [*name]})).collect();
+            let aliases: Value =
+                names.iter().map(|name| json!({"ip": "a", "hostnames": [*name]})).collect();
             json!({"spec": {"hostAliases": aliases}})
         };
         let set = |item: Value| json!({"f:spec": {"f:hostAliases": {"k:{\"ip\":\"a\"}": item}}});
-        let (whole, parts) = (|| set(json!({})), || set(json!({".": {}, "f:hostnames": {}, "f:ip": {}})));
+        let (whole, parts) =
+            (|| set(json!({})), || set(json!({".": {}, "f:hostnames": {}, "f:ip": {}})));
         check(Some(pod(&["x"])), pod(&["x", "y"]), whole(), parts());
         check(Some(pod(&["x", "y"])), pod(&["x"]), parts(), whole());
         check(Some(pod(&["x", "y"])), pod(&["x", "z"]), whole(), json!({}));

@@ -56,7 +56,9 @@ impl ApplyError {
         let metadata = &object["metadata"];
         let place = format!("{}/{}; {gvk}", text(&metadata["namespace"]), text(&metadata["name"]));
         match self {
-            Self::Untyped(finding) => format!("failed to create typed patch object ({place}): {finding}"),
+            Self::Untyped(finding) => {
+                format!("failed to create typed patch object ({place}): {finding}")
+            }
             Self::Inconvertible(finding) => format!(
                 "failed to convert new object ({place}) to proper version: unable to convert unstructured object to {gvk}: {finding}"
             ),
@@ -74,7 +76,10 @@ pub fn gvk(object: &Value) -> String {
 
 fn conflict_message(conflicts: &[Conflict]) -> String {
     if let [only] = conflicts {
-        return format!("Apply failed with 1 conflict: conflict with {}: {}", only.owner, only.field);
+        return format!(
+            "Apply failed with 1 conflict: conflict with {}: {}",
+            only.owner, only.field
+        );
     }
     let mut owners: Vec<&str> = conflicts.iter().map(|conflict| conflict.owner.as_str()).collect();
     owners.sort_unstable();
@@ -82,7 +87,9 @@ fn conflict_message(conflicts: &[Conflict]) -> String {
     let mut lines = Vec::new();
     for owner in owners {
         lines.push(format!("conflicts with {owner}:"));
-        lines.extend(conflicts.iter().filter(|c| c.owner == owner).map(|c| format!("- {}", c.field)));
+        lines.extend(
+            conflicts.iter().filter(|c| c.owner == owner).map(|c| format!("- {}", c.field)),
+        );
     }
     format!("Apply failed with {} conflicts: {}", conflicts.len(), lines.join("\n"))
 }
@@ -93,13 +100,20 @@ mod tests {
 
     #[test]
     fn conflicts_read_as_kubernetes_writes_them() {
-        let conflict = |owner: &str, field: &str| Conflict { owner: owner.to_owned(), field: field.to_owned() };
+        let conflict = |owner: &str, field: &str| Conflict {
+            owner: owner.to_owned(),
+            field: field.to_owned(),
+        };
         let one = conflict("\"kubectl\" using apps/v1", ".spec.replicas");
         assert_eq!(
             ApplyError::Conflicts(vec![one.clone()]).to_string(),
             "Apply failed with 1 conflict: conflict with \"kubectl\" using apps/v1: .spec.replicas"
         );
-        let several = vec![one, conflict("\"a\"", ".spec.x"), conflict("\"kubectl\" using apps/v1", ".spec.y")];
+        let several = vec![
+            one,
+            conflict("\"a\"", ".spec.x"),
+            conflict("\"kubectl\" using apps/v1", ".spec.y"),
+        ];
         assert_eq!(
             ApplyError::Conflicts(several).to_string(),
             "Apply failed with 3 conflicts: conflicts with \"a\":\n- .spec.x\nconflicts with \"kubectl\" using apps/v1:\n- .spec.replicas\n- .spec.y"

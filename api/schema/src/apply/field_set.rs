@@ -31,10 +31,13 @@ impl<'a> FieldSet<'a> {
 
     /// The one field at a dotted path: `.spec.replicas`.
     pub(super) fn at(path: &str) -> Self {
-        path.rsplit('.').filter(|name| !name.is_empty()).take(DEPTH_MAX).fold(Self::leaf(), |below, name| Self {
-            member: false,
-            children: vec![(Cow::Owned(path_element::of_entry(name)), below)],
-        })
+        path.rsplit('.').filter(|name| !name.is_empty()).take(DEPTH_MAX).fold(
+            Self::leaf(),
+            |below, name| Self {
+                member: false,
+                children: vec![(Cow::Owned(path_element::of_entry(name)), below)],
+            },
+        )
     }
 
     /// Whether it holds nothing.
@@ -51,7 +54,8 @@ impl<'a> FieldSet<'a> {
 
     /// Brings pushed branches into order; equal elements become one.
     pub(super) fn sort(&mut self) {
-        let sorted = self.children.is_sorted_by(|a, b| path_element::order(&a.0, &b.0) == Ordering::Less);
+        let sorted =
+            self.children.is_sorted_by(|a, b| path_element::order(&a.0, &b.0) == Ordering::Less);
         if sorted {
             return;
         }
@@ -85,7 +89,9 @@ impl<'a> FieldSet<'a> {
         let mut children = Vec::with_capacity(self.children.len().max(other.children.len()));
         let mut theirs = other.children.into_iter().peekable();
         for (own, mut set) in self.children {
-            while let Some(before) = theirs.next_if(|(their, _)| path_element::order(their, &own) == Ordering::Less) {
+            while let Some(before) =
+                theirs.next_if(|(their, _)| path_element::order(their, &own) == Ordering::Less)
+            {
                 children.push(before);
             }
             if let Some((_, same)) = theirs.next_if(|(their, _)| *their == own) {
@@ -106,7 +112,10 @@ impl<'a> FieldSet<'a> {
         }
         let mut theirs = other.children.iter().peekable();
         self.children.retain_mut(|(own, set)| {
-            while theirs.next_if(|(their, _)| path_element::order(their, own) == Ordering::Less).is_some() {}
+            while theirs
+                .next_if(|(their, _)| path_element::order(their, own) == Ordering::Less)
+                .is_some()
+            {}
             if let Some((_, same)) = theirs.next_if(|(their, _)| their == own) {
                 changed |= set.subtract(same);
             }
@@ -121,7 +130,10 @@ impl<'a> FieldSet<'a> {
         let mut both = Self { member: self.member && other.member, children: Vec::new() };
         let mut theirs = other.children.iter().peekable();
         for (own, set) in &self.children {
-            while theirs.next_if(|(their, _)| path_element::order(their, own) == Ordering::Less).is_some() {}
+            while theirs
+                .next_if(|(their, _)| path_element::order(their, own) == Ordering::Less)
+                .is_some()
+            {}
             if let Some((_, same)) = theirs.next_if(|(their, _)| their == own) {
                 both.push(own.clone(), set.intersection(same));
             }
@@ -157,7 +169,9 @@ impl<'a> FieldSet<'a> {
         for (element, child) in map {
             match element.as_bytes() {
                 b"." => set.member = true,
-                [b'f' | b'k' | b'v' | b'i', b':', ..] => set.push(Cow::Borrowed(element), Self::read(child)?),
+                [b'f' | b'k' | b'v' | b'i', b':', ..] => {
+                    set.push(Cow::Borrowed(element), Self::read(child)?)
+                }
                 _ => return None,
             }
         }
@@ -179,7 +193,8 @@ impl<'a> FieldSet<'a> {
                 paths.push(format!("{prefix}{}", path_element::shown(element)));
             }
         }
-        for (element, child) in self.children.iter().filter(|(_, child)| !child.children.is_empty()) {
+        for (element, child) in self.children.iter().filter(|(_, child)| !child.children.is_empty())
+        {
             child.collect(&format!("{prefix}{}", path_element::shown(element)), paths);
         }
     }
@@ -212,7 +227,8 @@ impl Serialize for Leaf {
 pub(super) fn canonical(fields: &Value) -> Option<Value> {
     let mut map = Map::new();
     for (element, child) in fields.as_object()? {
-        let element = if element == "." { element.to_string() } else { path_element::canonical(element)? };
+        let element =
+            if element == "." { element.to_string() } else { path_element::canonical(element)? };
         map.insert(element, canonical(child)?);
     }
     Some(Value::Object(map))
@@ -249,7 +265,13 @@ mod tests {
             assert_eq!(changed, left != set(&a));
             assert_eq!(set(&a).intersection(&set(&b)).to_value(), intersection, "{a} ∩ {b}");
         };
-        check(json!({"f:a": {}}), json!({"f:b": {}}), json!({"f:a": {}, "f:b": {}}), json!({"f:a": {}}), json!({}));
+        check(
+            json!({"f:a": {}}),
+            json!({"f:b": {}}),
+            json!({"f:a": {}, "f:b": {}}),
+            json!({"f:a": {}}),
+            json!({}),
+        );
         check(
             json!({"f:a": {".": {}, "f:x": {}}}),
             json!({"f:a": {}}),

@@ -16,11 +16,17 @@ const KUBECTL: &str = "kubectl";
 const ANNOTATIONS_MAX_BYTES: usize = 256 << 10;
 
 fn annotation<'a>(object: &'a Value, writer: &Writer<'_>) -> Option<&'a str> {
-    object["metadata"]["annotations"][ANNOTATION].as_str().filter(|text| writer.manager == KUBECTL && !text.is_empty())
+    object["metadata"]["annotations"][ANNOTATION]
+        .as_str()
+        .filter(|text| writer.manager == KUBECTL && !text.is_empty())
 }
 
 /// The fields that are still as client-side apply wrote them: kubectl changes them without a conflict.
-pub(super) fn inherited<'a>(schema: Schema<'a>, live: &Value, writer: &Writer<'_>) -> Option<FieldSet<'a>> {
+pub(super) fn inherited<'a>(
+    schema: Schema<'a>,
+    live: &Value,
+    writer: &Writer<'_>,
+) -> Option<FieldSet<'a>> {
     let last = parse::json(annotation(live, writer)?.as_bytes()).ok()?.value;
     if last["apiVersion"] != writer.api_version {
         return None;
@@ -42,7 +48,8 @@ pub(super) fn record(object: &mut Value, config: &Value, writer: &Writer<'_>) {
     }
     let Some(annotations) = object["metadata"]["annotations"].as_object_mut() else { return };
     annotations.insert(ANNOTATION, format!("{config}\n").into());
-    let bytes: usize = annotations.iter().map(|(key, value)| key.len() + value.as_str().map_or(0, str::len)).sum();
+    let bytes: usize =
+        annotations.iter().map(|(key, value)| key.len() + value.as_str().map_or(0, str::len)).sum();
     if bytes > ANNOTATIONS_MAX_BYTES {
         annotations.remove(ANNOTATION);
     }

@@ -44,7 +44,9 @@ impl Entry<'_> {
     }
 
     pub(super) fn is_applier(&self, manager: &str, subresource: &str) -> bool {
-        self.operation == Operation::Apply && self.manager == manager && self.subresource == subresource
+        self.operation == Operation::Apply
+            && self.manager == manager
+            && self.subresource == subresource
     }
 
     /// Takes fields away.
@@ -80,7 +82,11 @@ impl Serialize for Entry<'_> {
 
 /// The list of an object; empty when there is none.
 pub(super) fn of(object: &Value) -> &[Value] {
-    object.get("metadata").and_then(|m| m.get("managedFields")).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+    object
+        .get("metadata")
+        .and_then(|m| m.get("managedFields"))
+        .and_then(Value::as_array)
+        .map_or(&[], Vec::as_slice)
 }
 
 /// Reads a list. `None` when any entry is malformed.
@@ -88,7 +94,9 @@ pub(super) fn read(list: &[Value]) -> Option<Vec<Entry<'_>>> {
     list.iter()
         .enumerate()
         .map(|(place, entry)| {
-            let text = |field: &str| Cow::Borrowed(entry.get(field).and_then(Value::as_str).unwrap_or_default());
+            let text = |field: &str| {
+                Cow::Borrowed(entry.get(field).and_then(Value::as_str).unwrap_or_default())
+            };
             let operation = match &*text("operation") {
                 "Apply" => Operation::Apply,
                 "Update" => Operation::Update,
@@ -182,7 +190,8 @@ fn cap(entries: &mut Vec<Entry<'_>>) {
                 bucket.subresource = Cow::Borrowed("");
                 bucket.stored = None;
                 bucket.time = entry.time;
-                bucket.fields = std::mem::take(&mut bucket.fields).union(std::mem::take(&mut entry.fields));
+                bucket.fields =
+                    std::mem::take(&mut bucket.fields).union(std::mem::take(&mut entry.fields));
                 updaters -= 1;
             }
             None => {
@@ -283,8 +292,12 @@ mod tests {
 
     #[test]
     fn appliers_stand_before_updaters_and_older_before_newer() {
-        let list =
-            [entry("u2", "Update", 2), entry("a3", "Apply", 3), entry("u1", "Update", 1), entry("a1", "Apply", 1)];
+        let list = [
+            entry("u2", "Update", 2),
+            entry("a3", "Apply", 3),
+            entry("u1", "Update", 1),
+            entry("a1", "Apply", 1),
+        ];
         let names: Vec<Value> = normalized(&list).iter().map(|e| e["manager"].clone()).collect();
         assert_eq!(names, ["a1", "a3", "u1", "u2"]);
     }
@@ -296,7 +309,10 @@ mod tests {
         assert_eq!(normalized.len(), 10);
         assert_eq!(normalized[0]["manager"], "ancient-changes");
         assert_eq!(normalized[0]["time"], "2026-01-01T00:00:02Z");
-        assert_eq!(normalized[0]["fieldsV1"], json!({"f:spec": {"f:m00": {}, "f:m01": {}, "f:m02": {}}}));
+        assert_eq!(
+            normalized[0]["fieldsV1"],
+            json!({"f:spec": {"f:m00": {}, "f:m01": {}, "f:m02": {}}})
+        );
         assert_eq!(normalized[1]["manager"], "m03");
     }
 

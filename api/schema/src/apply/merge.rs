@@ -10,12 +10,20 @@ use crate::definitions::{Definition, Definitions, Granularity};
 
 /// Merges a configuration into an object.
 pub(super) fn merge(schema: Schema<'_>, live: &mut Value, config: &Value) {
-    Merger { definitions: schema.definitions(), only_nulls: false }.structure(schema.root, live, config);
+    Merger { definitions: schema.definitions(), only_nulls: false }.structure(
+        schema.root,
+        live,
+        config,
+    );
 }
 
 /// Replaces the nulls of an object by what the configuration has in their place, and changes nothing else.
 pub(super) fn fill_nulls(schema: Schema<'_>, live: &mut Value, config: &Value) {
-    Merger { definitions: schema.definitions(), only_nulls: true }.structure(schema.root, live, config);
+    Merger { definitions: schema.definitions(), only_nulls: true }.structure(
+        schema.root,
+        live,
+        config,
+    );
 }
 
 #[derive(Clone, Copy)]
@@ -28,7 +36,8 @@ impl Merger<'_> {
     fn structure(self, definition: &Definition, live: &mut Value, config: &Value) {
         let (Value::Object(fields), Value::Object(wanted)) = (live, config) else { return };
         for (name, value) in wanted {
-            let granularity = definition.member(name).map_or(&Granularity::Leaf, |field| &field.granularity);
+            let granularity =
+                definition.member(name).map_or(&Granularity::Leaf, |field| &field.granularity);
             self.member(granularity, fields, name, value);
         }
     }
@@ -53,16 +62,23 @@ impl Merger<'_> {
             }
             (Granularity::Keyed { keys, item }, Value::Array(items), Value::Array(wanted)) => {
                 let granularity = self.definitions.granularity(*item);
-                *items =
-                    self.list(granularity, std::mem::take(items), wanted, |item| path_element::of_item(keys, item));
+                *items = self.list(granularity, std::mem::take(items), wanted, |item| {
+                    path_element::of_item(keys, item)
+                });
             }
             (Granularity::Set, Value::Array(items), Value::Array(wanted)) => {
-                *items = self.list(&Granularity::Leaf, std::mem::take(items), wanted, path_element::of_value);
+                *items = self.list(
+                    &Granularity::Leaf,
+                    std::mem::take(items),
+                    wanted,
+                    path_element::of_value,
+                );
             }
             // Null names no field and no item, so it takes none away from other managers.
             (Granularity::Struct(_) | Granularity::Map(_), Value::Object(fields), Value::Null)
                 if !fields.is_empty() => {}
-            (Granularity::Keyed { .. } | Granularity::Set, Value::Array(items), Value::Null) if !items.is_empty() => {}
+            (Granularity::Keyed { .. } | Granularity::Set, Value::Array(items), Value::Null)
+                if !items.is_empty() => {}
             (_, kept, _) if self.only_nulls && !kept.is_null() => {}
             _ => live.clone_from(config),
         }
@@ -79,7 +95,8 @@ impl Merger<'_> {
         element: impl Fn(&Value) -> String,
     ) -> Vec<Value> {
         let places: BTreeMap<String, usize> = config.iter().map(&element).zip(0..).collect();
-        let live_places: Vec<Option<usize>> = live.iter().map(|item| places.get(&element(item)).copied()).collect();
+        let live_places: Vec<Option<usize>> =
+            live.iter().map(|item| places.get(&element(item)).copied()).collect();
         let mut counts = vec![0_usize; config.len()];
         live_places.iter().flatten().for_each(|place| counts[*place] += 1);
         let mut shared_places = (0..config.len()).filter(|place| counts[*place] > 0).peekable();
@@ -95,7 +112,8 @@ impl Merger<'_> {
             // Live items with the same key are replaced, not merged.
             shared[place] = (counts[place] == 1).then_some(item);
         }
-        let (mut merged, mut strangers) = (Vec::with_capacity(config.len()), strangers.into_iter().peekable());
+        let (mut merged, mut strangers) =
+            (Vec::with_capacity(config.len()), strangers.into_iter().peekable());
         for (place, (wanted, item)) in config.iter().zip(shared).enumerate() {
             while let Some((_, stranger)) = strangers.next_if(|(before, _)| *before <= place) {
                 merged.push(stranger);
@@ -139,7 +157,8 @@ mod tests {
     #[test]
     fn keyed_items_merge_and_the_configuration_orders_them() {
         let named = |names: &str| {
-            let containers: Vec<Value> = names.chars().map(|name| json!({"name": name.to_string()})).collect();
+            let containers: Vec<Value> =
+                names.chars().map(|name| json!({"name": name.to_string()})).collect();
             json!({"containers": containers})
         };
         check(named("ab"), named("ba"), named("ba"));

@@ -68,7 +68,9 @@ pub(super) fn same_item(keys: &[Key], a: &Value, b: &Value) -> bool {
 
 fn push_json(text: &mut String, value: &Value) {
     match value {
-        Value::String(plain) if plain.bytes().all(|b| b >= b' ' && b != b'"' && b != b'\\' && b != 0x7f) => {
+        Value::String(plain)
+            if plain.bytes().all(|b| b >= b' ' && b != b'"' && b != b'\\' && b != 0x7f) =>
+        {
             text.push('"');
             text.push_str(plain);
             text.push('"');
@@ -86,8 +88,10 @@ pub(super) fn canonical(element: &str) -> Option<String> {
             let keys: Map = api_json::from_str(rest).ok()?;
             let mut sorted: Vec<_> = keys.iter().collect();
             sorted.sort_unstable_by_key(|(name, _)| *name);
-            let parts: Vec<String> =
-                sorted.iter().map(|(name, value)| format!("{}:{value}", Value::from(name.as_str()))).collect();
+            let parts: Vec<String> = sorted
+                .iter()
+                .map(|(name, value)| format!("{}:{value}", Value::from(name.as_str())))
+                .collect();
             Some(format!("k:{{{}}}", parts.join(",")))
         }
         "v:" => Some(of_value(&api_json::from_str(rest).ok()?)),
@@ -102,7 +106,8 @@ pub(super) fn shown(element: &str) -> String {
         Some(("f:", name)) => format!(".{name}"),
         Some(("k:", keys)) => {
             let keys: Map = api_json::from_str(keys).unwrap_or_default();
-            let parts: Vec<String> = keys.iter().map(|(name, value)| format!("{name}={value}")).collect();
+            let parts: Vec<String> =
+                keys.iter().map(|(name, value)| format!("{name}={value}")).collect();
             format!("[{}]", parts.join(","))
         }
         Some(("v:", value)) => format!("[={value}]"),
@@ -121,16 +126,31 @@ mod tests {
     fn items_are_labelled_by_sorted_keys_and_defaults() {
         let key = |name: &str, default: Option<Value>| Key { name: name.into(), default };
         let keys = [key("containerPort", None), key("protocol", Some("TCP".into()))];
-        assert_eq!(of_item(&keys, &json!({"containerPort": 80})), "k:{\"containerPort\":80,\"protocol\":\"TCP\"}");
-        assert!(same_item(&keys, &json!({"containerPort": 80}), &json!({"protocol": "TCP", "containerPort": 80})));
-        assert!(!same_item(&keys, &json!({"containerPort": 80}), &json!({"protocol": "UDP", "containerPort": 80})));
-        assert_eq!(of_item(&[key("name", None)], &json!({"name": "a\"b"})), "k:{\"name\":\"a\\\"b\"}");
+        assert_eq!(
+            of_item(&keys, &json!({"containerPort": 80})),
+            "k:{\"containerPort\":80,\"protocol\":\"TCP\"}"
+        );
+        assert!(same_item(
+            &keys,
+            &json!({"containerPort": 80}),
+            &json!({"protocol": "TCP", "containerPort": 80})
+        ));
+        assert!(!same_item(
+            &keys,
+            &json!({"containerPort": 80}),
+            &json!({"protocol": "UDP", "containerPort": 80})
+        ));
+        assert_eq!(
+            of_item(&[key("name", None)], &json!({"name": "a\"b"})),
+            "k:{\"name\":\"a\\\"b\"}"
+        );
     }
 
     #[test]
     fn labels_of_clients_become_ours() {
-        let check =
-            |element: &str, expected: Option<&str>| assert_eq!(canonical(element).as_deref(), expected, "{element}");
+        let check = |element: &str, expected: Option<&str>| {
+            assert_eq!(canonical(element).as_deref(), expected, "{element}")
+        };
         check("f:spec", Some("f:spec"));
         check("k:{\"b\": 1, \"a\":\"x\"}", Some("k:{\"a\":\"x\",\"b\":1}"));
         check("v: \"a\"", Some("v:\"a\""));
@@ -143,7 +163,10 @@ mod tests {
     fn steps_are_shown_as_kubernetes_shows_them() {
         let check = |element: &str, expected: &str| assert_eq!(shown(element), expected);
         check("f:spec", ".spec");
-        check("k:{\"containerPort\":80,\"protocol\":\"TCP\"}", "[containerPort=80,protocol=\"TCP\"]");
+        check(
+            "k:{\"containerPort\":80,\"protocol\":\"TCP\"}",
+            "[containerPort=80,protocol=\"TCP\"]",
+        );
         check("v:\"a\"", "[=\"a\"]");
         check("i:3", "[3]");
     }

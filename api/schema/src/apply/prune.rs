@@ -22,9 +22,11 @@ pub(super) fn prune<'a>(
     (applied_in, last): (Version<'a>, &FieldSet<'_>),
     owned: Vec<(Version<'a>, FieldSet<'a>)>,
 ) -> Value {
-    let extent = |schema: Schema<'a>, object: &Value| with_named_fields(schema, &all(schema, object));
+    let extent =
+        |schema: Schema<'a>, object: &Value| with_named_fields(schema, &all(schema, object));
     // The version of `last` comes first: a conversion may need the fields that it brings back.
-    let mut by_version = BTreeMap::from([((false, applied_in.name), (applied_in, FieldSet::default()))]);
+    let mut by_version =
+        BTreeMap::from([((false, applied_in.name), (applied_in, FieldSet::default()))]);
     for (version, fields) in owned {
         let key = (version.name != applied_in.name, version.name);
         let (_, known) = by_version.entry(key).or_insert_with(|| (version, FieldSet::default()));
@@ -38,7 +40,10 @@ pub(super) fn prune<'a>(
         let whole = applied_in.convert(&merged, version);
         let mut unowned = extent(version.schema, &whole);
         unowned.subtract(&extent(version.schema, &pruned_in.convert(&pruned, version)));
-        unowned.subtract(&with_named_fields(version.schema, &owned.union(FieldSet::at(".metadata.name"))));
+        unowned.subtract(&with_named_fields(
+            version.schema,
+            &owned.union(FieldSet::at(".metadata.name")),
+        ));
         (pruned, pruned_in) = (without(version.schema, whole, &unowned), version);
     }
 
@@ -56,16 +61,30 @@ fn without(schema: Schema<'_>, mut object: Value, set: &FieldSet<'_>) -> Value {
     object
 }
 
-fn structure(definitions: &Definitions, definition: &Definition, map: &mut Map, set: &FieldSet<'_>) {
+fn structure(
+    definitions: &Definitions,
+    definition: &Definition,
+    map: &mut Map,
+    set: &FieldSet<'_>,
+) {
     map.retain(|name, value| match (definition.field(name), &definition.additional) {
-        (Some(field), _) => stays(definitions, &field.granularity, value, set.child(field.path_element())),
-        (None, Some(other)) => stays(definitions, &other.granularity, value, set.child(&path_element::of_entry(name))),
+        (Some(field), _) => {
+            stays(definitions, &field.granularity, value, set.child(field.path_element()))
+        }
+        (None, Some(other)) => {
+            stays(definitions, &other.granularity, value, set.child(&path_element::of_entry(name)))
+        }
         (None, None) => true,
     });
 }
 
 /// Removes what is below; whether the value itself stays.
-fn stays(definitions: &Definitions, granularity: &Granularity, value: &mut Value, set: Option<&FieldSet<'_>>) -> bool {
+fn stays(
+    definitions: &Definitions,
+    granularity: &Granularity,
+    value: &mut Value,
+    set: Option<&FieldSet<'_>>,
+) -> bool {
     let Some(set) = set else { return true };
     if set.member {
         return false;
@@ -76,7 +95,9 @@ fn stays(definitions: &Definitions, granularity: &Granularity, value: &mut Value
             !map.is_empty()
         }
         (Granularity::Map(inner), Value::Object(map)) => {
-            map.retain(|name, value| stays(definitions, inner, value, set.child(&path_element::of_entry(name))));
+            map.retain(|name, value| {
+                stays(definitions, inner, value, set.child(&path_element::of_entry(name)))
+            });
             !map.is_empty()
         }
         (Granularity::Keyed { keys, item }, Value::Array(items)) => {
@@ -125,7 +146,8 @@ mod tests {
     #[track_caller]
     fn check(merged: Value, last: Value, owned: Value, expected: Value) {
         let schema = Schema::named("io.k8s.api.core.v1.Pod").unwrap();
-        let (last, owned) = (FieldSet::from_value(&last).unwrap(), FieldSet::from_value(&owned).unwrap());
+        let (last, owned) =
+            (FieldSet::from_value(&last).unwrap(), FieldSet::from_value(&owned).unwrap());
         let own = Version { name: "v1", schema, converter: &Builtin(schema) };
         assert_eq!(prune(own, &merged, (own, &last), vec![(own, owned)]), expected);
     }
@@ -166,7 +188,8 @@ mod tests {
                 "k:{\"name\":\"a\"}": {".": {}, "f:name": {}, "f:image": {}}, "k:{\"name\":\"b\"}": {".": {}, "f:name": {}},
             }}})
         };
-        let b = json!({"f:spec": {"f:containers": {"k:{\"name\":\"b\"}": {".": {}, "f:name": {}}}}});
+        let b =
+            json!({"f:spec": {"f:containers": {"k:{\"name\":\"b\"}": {".": {}, "f:name": {}}}}});
         check(pod(), last(), b, json!({"spec": {"containers": [{"name": "b"}]}}));
         let tty = json!({"f:spec": {"f:containers": {"k:{\"name\":\"a\"}": {"f:tty": {}}, "k:{\"name\":\"b\"}": {".": {}, "f:name": {}}}}});
         check(pod(), last(), tty, json!({"spec": {"containers": [{"name": "b"}]}}));

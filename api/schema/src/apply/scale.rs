@@ -49,7 +49,8 @@ pub fn take_managers(workload: &mut Value, path: &str, scale: &Value, api_versio
         }
     }
     for mut owner in owners {
-        (owner.fields, owner.api_version, owner.stored) = (FieldSet::at(path), Cow::Borrowed(api_version), None);
+        (owner.fields, owner.api_version, owner.stored) =
+            (FieldSet::at(path), Cow::Borrowed(api_version), None);
         owner.time = Cow::Borrowed("");
         entries.push(owner);
     }
@@ -95,7 +96,8 @@ mod tests {
     #[test]
     fn managers_of_a_scale_become_those_of_its_workload() {
         let both = json!({"f:spec": {"f:replicas": {}, "f:selector": {}}});
-        let (replicas, selector) = (json!({"f:spec": {"f:replicas": {}}}), json!({"f:spec": {"f:selector": {}}}));
+        let (replicas, selector) =
+            (json!({"f:spec": {"f:replicas": {}}}), json!({"f:spec": {"f:selector": {}}}));
         let check = |parent: &[Value], scale: &[Value], expected: &[Value]| {
             let mut found = workload(parent);
             take_managers(&mut found, REPLICAS_PATH, &workload(scale), "apps/v1");
@@ -105,7 +107,9 @@ mod tests {
             let test = entry("test", "Apply", "", both.clone());
             let scaled = entry("scale", operation, "scale", replicas.clone());
             let mut expected = [entry("test", "Apply", "", selector.clone()), scaled.clone()];
-            expected.sort_by_key(|entry| (entry["operation"].to_string(), entry["manager"].to_string()));
+            expected.sort_by_key(|entry| {
+                (entry["operation"].to_string(), entry["manager"].to_string())
+            });
             check(std::slice::from_ref(&test), std::slice::from_ref(&scaled), &expected);
             check(
                 std::slice::from_ref(&test),
@@ -115,6 +119,10 @@ mod tests {
         }
         // A manager of nothing else vanishes.
         let scaled = entry("scale", "Update", "scale", replicas.clone());
-        check(&[entry("test", "Apply", "", replicas)], std::slice::from_ref(&scaled), std::slice::from_ref(&scaled));
+        check(
+            &[entry("test", "Apply", "", replicas)],
+            std::slice::from_ref(&scaled),
+            std::slice::from_ref(&scaled),
+        );
     }
 }

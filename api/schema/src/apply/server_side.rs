@@ -59,7 +59,8 @@ pub fn apply_across(
         adopt(schema, &mut entries, live, writer, &time);
     }
 
-    let place = entries.iter().position(|entry| entry.is_applier(writer.manager, writer.subresource));
+    let place =
+        entries.iter().position(|entry| entry.is_applier(writer.manager, writer.subresource));
     let previous = place.map(|place| entries.remove(place));
     let mut merged = merged(schema, live, config);
     if let Some(previous) = &previous {
@@ -68,8 +69,10 @@ pub fn apply_across(
 
     let changes = diff(schema, live, &merged, writer.reset);
     let versions = Versions::of(own, &entries, live, &merged, writer);
-    let inherited = live.and_then(|live| last_applied::inherited(schema, live, writer)).unwrap_or_default();
-    let conflicts = if force { Vec::new() } else { conflicts(&entries, &versions, &changes, &inherited) };
+    let inherited =
+        live.and_then(|live| last_applied::inherited(schema, live, writer)).unwrap_or_default();
+    let conflicts =
+        if force { Vec::new() } else { conflicts(&entries, &versions, &changes, &inherited) };
     if !conflicts.is_empty() {
         return Err(ApplyError::Conflicts(conflicts));
     }
@@ -112,7 +115,8 @@ pub fn typed(schema: Schema<'_>, config: &Value) -> Result<Value, ApplyError> {
         return Err(ApplyError::Untyped(finding));
     }
     if schema.is_builtin() {
-        shape(schema, &mut config, EmptyValues::Kept).map_err(|error| ApplyError::Inconvertible(error.to_string()))?;
+        shape(schema, &mut config, EmptyValues::Kept)
+            .map_err(|error| ApplyError::Inconvertible(error.to_string()))?;
     } else if let Some(metadata) = config.get_mut("metadata") {
         shape(Schema::object_meta(), metadata, EmptyValues::Kept)
             .map_err(|error| ApplyError::Inconvertible(error.to_string()))?;
@@ -125,7 +129,13 @@ pub fn typed(schema: Schema<'_>, config: &Value) -> Result<Value, ApplyError> {
 
 /// Gives the fields of an object without managers to `before-first-apply`: otherwise the first apply would take them over without
 /// a conflict.
-fn adopt<'a>(schema: Schema<'a>, entries: &mut Vec<Entry<'a>>, live: &Value, writer: &Writer<'a>, time: &'a str) {
+fn adopt<'a>(
+    schema: Schema<'a>,
+    entries: &mut Vec<Entry<'a>>,
+    live: &Value,
+    writer: &Writer<'a>,
+    time: &'a str,
+) {
     let before = Writer { manager: BEFORE_FIRST_APPLY, subresource: "", ..*writer };
     attribute(entries, diff(schema, None, live, writer.reset), &Versions::default(), &before, time);
 }
@@ -151,14 +161,21 @@ fn drop_given_up(
     others: &[Entry<'_>],
     writer: &Writer<'_>,
 ) {
-    let (applied_in, named) = (own.other(&previous.api_version), named_in(own.schema, config, writer.reset));
+    let (applied_in, named) =
+        (own.other(&previous.api_version), named_in(own.schema, config, writer.reset));
     let mut given_up = previous.fields.clone();
     given_up.subtract(&named);
     if given_up.is_empty() && applied_in.name == own.name {
         return;
     }
-    let of_others = others.iter().map(|entry| (own.other(&entry.api_version), entry.fields.clone()));
-    *merged = prune(own, merged, (applied_in, &previous.fields), of_others.chain([(own, named)]).collect());
+    let of_others =
+        others.iter().map(|entry| (own.other(&entry.api_version), entry.fields.clone()));
+    *merged = prune(
+        own,
+        merged,
+        (applied_in, &previous.fields),
+        of_others.chain([(own, named)]).collect(),
+    );
     // An object that is applied as `{}` and has lost its last field is null. A built-in kind reads that as not set, as in
     // Kubernetes. A custom object, which Kubernetes refuses for that null, gets what was asked for.
     if !own.schema.is_builtin() {
@@ -193,10 +210,21 @@ mod tests {
     }
 
     fn writer(manager: &str, second: i64) -> Writer<'_> {
-        Writer { manager, api_version: "apps/v1", subresource: "", now_us: second * 1_000_000, reset: &[&["status"]] }
+        Writer {
+            manager,
+            api_version: "apps/v1",
+            subresource: "",
+            now_us: second * 1_000_000,
+            reset: &[&["status"]],
+        }
     }
 
-    fn applied(live: Option<&Value>, config: &Value, manager: &str, second: i64) -> Result<Value, ApplyError> {
+    fn applied(
+        live: Option<&Value>,
+        config: &Value,
+        manager: &str,
+        second: i64,
+    ) -> Result<Value, ApplyError> {
         apply(deployment(), live, &typed(deployment(), config)?, &writer(manager, second), false)
     }
 
@@ -244,7 +272,10 @@ mod tests {
 
         let both = applied(Some(&first), &config(1, "i"), "other", 2).unwrap();
         let both = applied(Some(&both), &less, "kubectl", 3).unwrap();
-        assert_eq!((&both["spec"]["replicas"], &both["metadata"]["labels"]["a"]), (&json!(1), &json!("1")));
+        assert_eq!(
+            (&both["spec"]["replicas"], &both["metadata"]["labels"]["a"]),
+            (&json!(1), &json!("1"))
+        );
         assert_eq!(claim(&both, "other").unwrap()["f:spec"]["f:replicas"], json!({}));
     }
 
@@ -270,9 +301,13 @@ mod tests {
             error.to_string(),
             "Apply failed with 1 conflict: conflict with \"kubectl-client-side-apply\" using apps/v1: .spec.replicas"
         );
-        let forced = apply(deployment(), Some(&live), &config(2, "i"), &writer("kubectl", 2), true).unwrap();
+        let forced =
+            apply(deployment(), Some(&live), &config(2, "i"), &writer("kubectl", 2), true).unwrap();
         assert_eq!(forced["spec"]["replicas"], 2);
-        assert_eq!(claim(&forced, "kubectl-client-side-apply").unwrap()["f:spec"].get("f:replicas"), None);
+        assert_eq!(
+            claim(&forced, "kubectl-client-side-apply").unwrap()["f:spec"].get("f:replicas"),
+            None
+        );
         // The loser no longer owns it: the winner may go on changing it.
         assert!(applied(Some(&forced), &config(3, "i"), "kubectl", 3).is_ok());
     }
@@ -286,8 +321,12 @@ mod tests {
         let next = applied(Some(&live), &config(5, "j"), "kubectl", 2).unwrap();
         assert_eq!(next["metadata"]["annotations"][key], format!("{}\n", config(5, "j")));
         assert!(applied(Some(&live), &config(5, "j"), "another", 2).is_err());
-        let scaled_since = applied(Some(&live), &config(1, "j"), "kubectl", 2).unwrap_err().to_string();
-        assert!(scaled_since.contains("1 conflict") && scaled_since.ends_with(".spec.replicas"), "{scaled_since}");
+        let scaled_since =
+            applied(Some(&live), &config(1, "j"), "kubectl", 2).unwrap_err().to_string();
+        assert!(
+            scaled_since.contains("1 conflict") && scaled_since.ends_with(".spec.replicas"),
+            "{scaled_since}"
+        );
     }
 
     #[test]
@@ -306,7 +345,10 @@ mod tests {
         containers.push(json!({"name": "sidecar", "image": "s"}));
         let first = applied(None, &two, "kubectl", 1).unwrap();
         let second = applied(Some(&first), &config(1, "i"), "kubectl", 2).unwrap();
-        assert_eq!(second["spec"]["template"]["spec"]["containers"], json!([{"name": "c", "image": "i"}]));
+        assert_eq!(
+            second["spec"]["template"]["spec"]["containers"],
+            json!([{"name": "c", "image": "i"}])
+        );
     }
 
     #[test]

@@ -47,7 +47,11 @@ impl ShapeCache {
         let lock = || slot.lock().unwrap_or_else(PoisonError::into_inner);
         let time = format!("\"time\":\"{}\"", api_kinds::time::rfc3339(writer.now_us));
         if let Some(slot) = Some(lock()).filter(|slot| slot.shape == shape) {
-            return Some([&slot.managers[..slot.time.start], &time, &slot.managers[slot.time.end..]].concat().into());
+            return Some(
+                [&slot.managers[..slot.time.start], &time, &slot.managers[slot.time.end..]]
+                    .concat()
+                    .into(),
+            );
         }
         let managers = String::from_utf8(managers_of_new(schema, object, writer)?).ok()?;
         if let Some(start) = managers.find(&time) {
@@ -64,7 +68,9 @@ fn write_shape(value: &Value, is_in_list: bool, shape: &mut Vec<u8>) -> Option<(
         Value::Null => shape.push(b'n'),
         Value::Bool(flag) => shape.push(if *flag { b't' } else { b'f' }),
         Value::String(text) if !is_in_list && !text.is_empty() => shape.push(b's'),
-        Value::String(text) => write_text(Some(text).filter(|text| text.len() < SHAPE_BYTES_MAX)?, shape),
+        Value::String(text) => {
+            write_text(Some(text).filter(|text| text.len() < SHAPE_BYTES_MAX)?, shape)
+        }
         Value::Number(_) => {
             shape.push(b'#');
             api_json::to_writer(&mut *shape, value).ok()?;
@@ -107,7 +113,10 @@ mod tests {
 
     #[test]
     fn only_texts_outside_of_lists_do_not_matter() {
-        assert_eq!(shape(&json!({"name": "a", "list": ["x"]})), shape(&json!({"name": "bb", "list": ["x"]})));
+        assert_eq!(
+            shape(&json!({"name": "a", "list": ["x"]})),
+            shape(&json!({"name": "bb", "list": ["x"]}))
+        );
         for (one, other) in [
             (json!({"a": "x"}), json!({"b": "x"})),
             (json!({"a": "x"}), json!({"a": ""})),
@@ -125,14 +134,21 @@ mod tests {
 
     #[test]
     fn the_cache_gives_what_would_be_computed() {
-        let (cache, schema) = (ShapeCache::default(), Schema::named("io.k8s.api.core.v1.Pod").unwrap());
+        let (cache, schema) =
+            (ShapeCache::default(), Schema::named("io.k8s.api.core.v1.Pod").unwrap());
         let long = "x".repeat(SHAPE_BYTES_MAX);
         let mut now_us = 0;
         for name in ["a", "b"] {
             for manager in ["one", "\"time\":\"1970-01-01T00:00:05Z\""] {
                 for (label, container) in [("x", "c"), ("x", "d"), ("y", "c"), ("x", &long)] {
                     now_us += 1_000_000;
-                    let writer = Writer { manager, api_version: "v1", subresource: "", now_us, reset: &[&["status"]] };
+                    let writer = Writer {
+                        manager,
+                        api_version: "v1",
+                        subresource: "",
+                        now_us,
+                        reset: &[&["status"]],
+                    };
                     let pod = json!({
                         "metadata": {"name": name, "labels": {label: name}},
                         "spec": {"containers": [{"name": container}], "hostname": name},

@@ -70,13 +70,21 @@ pub(super) fn all<'a>(schema: Schema<'a>, object: &Value) -> FieldSet<'a> {
     }
 }
 
-fn structure<'a>(definitions: &'a Definitions, definition: &'a Definition, map: &Map) -> FieldSet<'a> {
+fn structure<'a>(
+    definitions: &'a Definitions,
+    definition: &'a Definition,
+    map: &Map,
+) -> FieldSet<'a> {
     let mut set = FieldSet { member: false, children: Vec::with_capacity(map.len()) };
     for (name, value) in map {
         if let Some(field) = definition.field(name) {
-            set.push(Cow::Borrowed(field.path_element()), value_at(definitions, &field.granularity, value));
+            set.push(
+                Cow::Borrowed(field.path_element()),
+                value_at(definitions, &field.granularity, value),
+            );
         } else if let Some(other) = &definition.additional {
-            let child = FieldSet { member: true, ..value_at(definitions, &other.granularity, value) };
+            let child =
+                FieldSet { member: true, ..value_at(definitions, &other.granularity, value) };
             set.push(Cow::Owned(path_element::of_entry(name)), child);
         }
     }
@@ -84,10 +92,18 @@ fn structure<'a>(definitions: &'a Definitions, definition: &'a Definition, map: 
     set
 }
 
-fn value_at<'a>(definitions: &'a Definitions, granularity: &'a Granularity, value: &Value) -> FieldSet<'a> {
+fn value_at<'a>(
+    definitions: &'a Definitions,
+    granularity: &'a Granularity,
+    value: &Value,
+) -> FieldSet<'a> {
     match (granularity, value) {
-        (Granularity::Struct(_) | Granularity::Map(_), Value::Object(map)) if map.is_empty() => FieldSet::leaf(),
-        (Granularity::Struct(index), Value::Object(map)) => structure(definitions, definitions.at(*index), map),
+        (Granularity::Struct(_) | Granularity::Map(_), Value::Object(map)) if map.is_empty() => {
+            FieldSet::leaf()
+        }
+        (Granularity::Struct(index), Value::Object(map)) => {
+            structure(definitions, definitions.at(*index), map)
+        }
         (Granularity::Map(inner), Value::Object(map)) => {
             let mut set = FieldSet::default();
             for (name, value) in map {
@@ -109,7 +125,10 @@ fn value_at<'a>(definitions: &'a Definitions, granularity: &'a Granularity, valu
             let mut set = FieldSet::default();
             for value in items {
                 let below = value_at(definitions, definitions.granularity(*item), value);
-                set.push(Cow::Owned(path_element::of_item(keys, value)), FieldSet { member: true, ..below });
+                set.push(
+                    Cow::Owned(path_element::of_item(keys, value)),
+                    FieldSet { member: true, ..below },
+                );
             }
             set.sort();
             set
@@ -124,7 +143,11 @@ pub(super) fn with_named_fields<'s>(schema: Schema<'_>, set: &FieldSet<'s>) -> F
     named(schema.definitions(), &Granularity::Struct(schema.index()), set)
 }
 
-fn named<'s>(definitions: &Definitions, granularity: &Granularity, set: &FieldSet<'s>) -> FieldSet<'s> {
+fn named<'s>(
+    definitions: &Definitions,
+    granularity: &Granularity,
+    set: &FieldSet<'s>,
+) -> FieldSet<'s> {
     let children = set.children.iter().map(|(element, child)| {
         let (below, is_field) = step(definitions, granularity, element);
         let mut child = match below {
@@ -149,7 +172,8 @@ fn collapse(definitions: &Definitions, granularity: &Granularity, set: &mut Fiel
         return true;
     }
     let mut is_changed = false;
-    for (element, child) in set.children.iter_mut().filter(|(_, child)| !child.children.is_empty()) {
+    for (element, child) in set.children.iter_mut().filter(|(_, child)| !child.children.is_empty())
+    {
         if let (Some(below), _) = step(definitions, granularity, element) {
             is_changed |= collapse(definitions, below, child);
         }
@@ -166,7 +190,9 @@ fn step<'d>(
     match granularity {
         Granularity::Struct(index) => match definitions.at(*index).field(&element[2..]) {
             Some(field) => (Some(&field.granularity), true),
-            None => (definitions.at(*index).additional.as_ref().map(|other| &other.granularity), false),
+            None => {
+                (definitions.at(*index).additional.as_ref().map(|other| &other.granularity), false)
+            }
         },
         Granularity::Map(inner) => (Some(inner), false),
         Granularity::Keyed { item, .. } => (Some(definitions.granularity(*item)), false),

@@ -87,7 +87,8 @@ fn starting_point(old: Option<&Value>, new: &mut Value, writer: &Writer<'_>) -> 
         Vec::new()
     } else {
         let sent = if is_main { managers::canonical(&sent) } else { None };
-        sent.filter(|list| !list.is_empty() && managers::read(list).is_some()).unwrap_or_else(|| live.to_vec())
+        sent.filter(|list| !list.is_empty() && managers::read(list).is_some())
+            .unwrap_or_else(|| live.to_vec())
     };
     if old.is_some() && list.is_empty() {
         managers::put(new, Vec::new());
@@ -114,7 +115,9 @@ pub(super) fn attribute<'a>(
     if diff.written.is_empty() {
         return;
     }
-    let own = entries.iter_mut().find(|e| e.is_updater(writer.manager, writer.api_version, writer.subresource));
+    let own = entries
+        .iter_mut()
+        .find(|e| e.is_updater(writer.manager, writer.api_version, writer.subresource));
     match own {
         Some(entry) => {
             entry.fields = std::mem::take(&mut entry.fields).union(diff.written);
@@ -142,7 +145,13 @@ mod tests {
     const SECOND: i64 = 1_000_000;
 
     fn writer(manager: &str, second: i64) -> Writer<'_> {
-        Writer { manager, api_version: "v1", subresource: "", now_us: second * SECOND, reset: &[&["status"]] }
+        Writer {
+            manager,
+            api_version: "v1",
+            subresource: "",
+            now_us: second * SECOND,
+            reset: &[&["status"]],
+        }
     }
 
     fn pod() -> Schema<'static> {
@@ -159,7 +168,10 @@ mod tests {
     }
 
     fn owned(object: &Value) -> Vec<(&str, &Value)> {
-        managers::of(object).iter().map(|e| (e["manager"].as_str().unwrap(), &e["fieldsV1"])).collect()
+        managers::of(object)
+            .iter()
+            .map(|e| (e["manager"].as_str().unwrap(), &e["fieldsV1"]))
+            .collect()
     }
 
     #[test]
@@ -190,7 +202,10 @@ mod tests {
             "status": {"phase": "Running"},
         });
         check(object.clone(), &writer("creator", 1));
-        check(object, &Writer { subresource: "status", reset: &[&["spec"]], ..writer("a \"b\"", 2) });
+        check(
+            object,
+            &Writer { subresource: "status", reset: &[&["spec"]], ..writer("a \"b\"", 2) },
+        );
         check(json!({"metadata": {"name": "p"}}), &writer("creator", 1));
     }
 
@@ -211,7 +226,10 @@ mod tests {
                         "f:spec": {"f:containers": {"k:{\"name\":\"c\"}": {".": {}, "f:name": {}}}},
                     })
                 ),
-                ("updater", &json!({"f:spec": {"f:containers": {"k:{\"name\":\"c\"}": {"f:image": {}}}}})),
+                (
+                    "updater",
+                    &json!({"f:spec": {"f:containers": {"k:{\"name\":\"c\"}": {"f:image": {}}}}})
+                ),
             ]
         );
     }
@@ -234,12 +252,16 @@ mod tests {
     fn status_belongs_to_who_writes_status() {
         let first = created();
         let mut second = first.clone();
-        second["status"] = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]});
+        second["status"] =
+            json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]});
         second["spec"]["hostname"] = json!("reset by the strategy");
         let kubelet = Writer { subresource: "status", reset: &[&["spec"]], ..writer("kubelet", 2) };
         track_update(pod(), Some(&first), &mut second, &kubelet);
         let entry = &managers::of(&second)[1];
-        assert_eq!((&entry["manager"], &entry["subresource"]), (&json!("kubelet"), &json!("status")));
+        assert_eq!(
+            (&entry["manager"], &entry["subresource"]),
+            (&json!("kubelet"), &json!("status"))
+        );
         assert_eq!(
             entry["fieldsV1"],
             json!({"f:status": {

@@ -16,7 +16,8 @@ pub(super) const UNDECLARED: &str = "field not declared in schema";
 /// What is wrong, if anything: `.spec.foo: field not declared in schema`. One finding stands alone, more are a list. Fields are
 /// visited in the order of their names, and those of a struct up to the first that it does not have.
 pub(super) fn finding(schema: Schema<'_>, config: &Value) -> Option<String> {
-    let mut walk = Walk { definitions: schema.definitions(), path: String::new(), findings: Vec::new() };
+    let mut walk =
+        Walk { definitions: schema.definitions(), path: String::new(), findings: Vec::new() };
     walk.structure(schema.root, config);
     match &walk.findings[..] {
         [] => None,
@@ -82,7 +83,10 @@ impl Walk<'_> {
             // Read by decoders of their own, later.
             Type::Any | Type::Quantity | Type::IntOrString => {}
             Type::String | Type::Bytes | Type::Time | Type::MicroTime if !value.is_string() => {
-                self.fail(&format!("expected string, got &value.valueUnstructured{{Value:{}}}", source_of(value)));
+                self.fail(&format!(
+                    "expected string, got &value.valueUnstructured{{Value:{}}}",
+                    source_of(value)
+                ));
             }
             Type::Boolean if !value.is_boolean() => {
                 self.fail(&format!("expected boolean, got &{{{}}}", text_of(value)));
@@ -121,12 +125,24 @@ impl Walk<'_> {
 /// How an item of a list is told from the others, or why it cannot be.
 fn element(field: &Field, at: usize, item: &Value) -> Result<String, String> {
     let why = match (&field.granularity, item) {
-        (Granularity::Keyed { .. }, Value::Null) => "associative list with keys may not have a null element",
-        (Granularity::Keyed { keys, .. }, Value::Object(_)) => return Ok(path_element::of_item(keys, item)),
-        (Granularity::Keyed { .. }, _) => "associative list with keys may not have non-map elements",
-        (Granularity::Set, Value::Object(_)) => "associative list without keys has an element that's a map type",
-        (Granularity::Set, Value::Array(_)) => "not supported: associative list with lists as elements",
-        (Granularity::Set, Value::Null) => "associative list without keys has an element that's an explicit null",
+        (Granularity::Keyed { .. }, Value::Null) => {
+            "associative list with keys may not have a null element"
+        }
+        (Granularity::Keyed { keys, .. }, Value::Object(_)) => {
+            return Ok(path_element::of_item(keys, item));
+        }
+        (Granularity::Keyed { .. }, _) => {
+            "associative list with keys may not have non-map elements"
+        }
+        (Granularity::Set, Value::Object(_)) => {
+            "associative list without keys has an element that's a map type"
+        }
+        (Granularity::Set, Value::Array(_)) => {
+            "not supported: associative list with lists as elements"
+        }
+        (Granularity::Set, Value::Null) => {
+            "associative list without keys has an element that's an explicit null"
+        }
         (Granularity::Set, _) => return Ok(path_element::of_value(item)),
         _ => return Ok(format!("i:{at}")),
     };
@@ -154,9 +170,18 @@ mod tests {
         };
         let with = |container: Value| json!({"template": {"spec": {"containers": [container]}}});
         check(json!({"replicas": 1, "template": null}), "");
-        check(json!({"replicas": "x"}), ".spec.replicas: expected numeric (int or float), got string");
-        check(json!({"replicas": [1]}), ".spec.replicas: expected numeric (int or float), got []interface {}");
-        check(json!({"foo": 1, "bar": 2, "replicas": "x"}), ".spec.bar: field not declared in schema");
+        check(
+            json!({"replicas": "x"}),
+            ".spec.replicas: expected numeric (int or float), got string",
+        );
+        check(
+            json!({"replicas": [1]}),
+            ".spec.replicas: expected numeric (int or float), got []interface {}",
+        );
+        check(
+            json!({"foo": 1, "bar": 2, "replicas": "x"}),
+            ".spec.bar: field not declared in schema",
+        );
         check(json!({"template": []}), ".spec.template: expected map, got &{[]}");
         check(
             json!({"template": {"metadata": {"labels": {"a": 1}}}}),
@@ -169,22 +194,33 @@ mod tests {
                 "{c}[name=\"c\"].image: expected string, got &value.valueUnstructured{{Value:map[string]interface {{}}{{\"a\":\"b\"}}}}"
             ),
         );
-        check(with(json!({"name": "c", "tty": "x"})), &format!("{c}[name=\"c\"].tty: expected boolean, got &{{x}}"));
+        check(
+            with(json!({"name": "c", "tty": "x"})),
+            &format!("{c}[name=\"c\"].tty: expected boolean, got &{{x}}"),
+        );
         check(
             with(json!({"name": "c", "ports": {"a": 1}})),
             &format!("{c}[name=\"c\"].ports: expected list, got &{{map[a:1]}}"),
         );
         check(
             with(json!({"name": "c", "ports": ["a"]})),
-            &format!("{c}[name=\"c\"].ports: element 0: associative list with keys may not have non-map elements"),
+            &format!(
+                "{c}[name=\"c\"].ports: element 0: associative list with keys may not have non-map elements"
+            ),
         );
         check(
             with(json!({"name": "c", "args": [1]})),
-            &format!("{c}[name=\"c\"].args[0]: expected string, got &value.valueUnstructured{{Value:1}}"),
+            &format!(
+                "{c}[name=\"c\"].args[0]: expected string, got &value.valueUnstructured{{Value:1}}"
+            ),
         );
         check(
-            with(json!({"name": "a", "ports": [{"containerPort": 1}, {"containerPort": 1, "protocol": "TCP"}]})),
-            &format!("{c}[name=\"a\"].ports: duplicate entries for key [containerPort=1,protocol=\"TCP\"]"),
+            with(
+                json!({"name": "a", "ports": [{"containerPort": 1}, {"containerPort": 1, "protocol": "TCP"}]}),
+            ),
+            &format!(
+                "{c}[name=\"a\"].ports: duplicate entries for key [containerPort=1,protocol=\"TCP\"]"
+            ),
         );
         check(with(json!({"name": "a", "args": ["x", "x"]})), "");
         // Validation says later that the name is missing.

@@ -18,32 +18,61 @@ pub fn merge_unowned(schema: Schema<'_>, live: &Value, config: &Value) -> Result
         return Err(format!("failed to convert patch object to typed object: {finding}"));
     }
     if let Some(path) = atomic_field(schema.definitions(), schema.root, live, config) {
-        return Err(format!("invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {path}"));
+        return Err(format!(
+            "invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {path}"
+        ));
     }
     let mut merged = live.clone();
     merge::merge(schema, &mut merged, config);
     Ok(merged)
 }
 
-fn atomic_field(definitions: &Definitions, definition: &Definition, live: &Value, config: &Value) -> Option<String> {
+fn atomic_field(
+    definitions: &Definitions,
+    definition: &Definition,
+    live: &Value,
+    config: &Value,
+) -> Option<String> {
     config.as_object()?.iter().find_map(|(name, value)| {
-        let below = atomic(definitions, &definition.member(name)?.granularity, live.get(name.as_str())?, value)?;
+        let below = atomic(
+            definitions,
+            &definition.member(name)?.granularity,
+            live.get(name.as_str())?,
+            value,
+        )?;
         Some(format!(".{name}{below}"))
     })
 }
 
 /// The path of the first atomic list, map or struct that would be replaced.
-fn atomic(definitions: &Definitions, granularity: &Granularity, live: &Value, config: &Value) -> Option<String> {
+fn atomic(
+    definitions: &Definitions,
+    granularity: &Granularity,
+    live: &Value,
+    config: &Value,
+) -> Option<String> {
     match granularity {
-        Granularity::Leaf => ((config.is_array() || config.is_object()) && live != config).then(String::new),
+        Granularity::Leaf => {
+            ((config.is_array() || config.is_object()) && live != config).then(String::new)
+        }
         Granularity::Set => None,
-        Granularity::Struct(index) => atomic_field(definitions, definitions.at(*index), live, config),
+        Granularity::Struct(index) => {
+            atomic_field(definitions, definitions.at(*index), live, config)
+        }
         Granularity::Map(inner) => config.as_object()?.iter().find_map(|(name, value)| {
             Some(format!(".{name}{}", atomic(definitions, inner, live.get(name.as_str())?, value)?))
         }),
-        Granularity::Keyed { keys, item } => config.as_array()?.iter().enumerate().find_map(|(index, wanted)| {
-            let found = live.as_array()?.iter().find(|found| path_element::same_item(keys, found, wanted))?;
-            Some(format!("[{index}]{}", atomic(definitions, definitions.granularity(*item), found, wanted)?))
-        }),
+        Granularity::Keyed { keys, item } => {
+            config.as_array()?.iter().enumerate().find_map(|(index, wanted)| {
+                let found = live
+                    .as_array()?
+                    .iter()
+                    .find(|found| path_element::same_item(keys, found, wanted))?;
+                Some(format!(
+                    "[{index}]{}",
+                    atomic(definitions, definitions.granularity(*item), found, wanted)?
+                ))
+            })
+        }
     }
 }

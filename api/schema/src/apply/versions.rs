@@ -42,7 +42,8 @@ impl Converter for Builtin<'_> {
     }
 
     fn convert(&self, object: &Value, from: &str, to: &str) -> Value {
-        let conversion = |api_version| self.kind(api_version).and_then(|kind| kind.stored_as.as_ref());
+        let conversion =
+            |api_version| self.kind(api_version).and_then(|kind| kind.stored_as.as_ref());
         let mut object = object.clone();
         conversion(from).into_iter().for_each(|conversion| (conversion.to_storage)(&mut object));
         conversion(to).into_iter().for_each(|conversion| (conversion.from_storage)(&mut object));
@@ -52,8 +53,14 @@ impl Converter for Builtin<'_> {
 
 /// Why kube-apiserver refuses an apply to a custom object that is converted without a webhook: before or after, it has a field that
 /// the version of one of its managers does not declare.
-pub fn undeclared_field(converter: &dyn Converter, own_version: &str, live: &Value, new: &Value) -> Option<String> {
-    let versions: BTreeSet<&str> = managers::of(live).iter().filter_map(|entry| entry["apiVersion"].as_str()).collect();
+pub fn undeclared_field(
+    converter: &dyn Converter,
+    own_version: &str,
+    live: &Value,
+    new: &Value,
+) -> Option<String> {
+    let versions: BTreeSet<&str> =
+        managers::of(live).iter().filter_map(|entry| entry["apiVersion"].as_str()).collect();
     versions.into_iter().filter(|version| *version != own_version).find_map(|version| {
         let schema = converter.schema(version)?;
         let finding = [live, new].into_iter().find_map(|object| {
@@ -85,7 +92,11 @@ impl<'a> Version<'a> {
 
     /// An object of this version in another one.
     pub(super) fn convert(self, object: &Value, to: Version<'_>) -> Value {
-        if self.name == to.name { object.clone() } else { self.converter.convert(object, self.name, to.name) }
+        if self.name == to.name {
+            object.clone()
+        } else {
+            self.converter.convert(object, self.name, to.name)
+        }
     }
 
     /// Fits entries to the schemas of their versions. Those of built-in kinds do not change.
@@ -112,20 +123,27 @@ impl<'a> Versions<'a> {
         writer: &Writer<'_>,
     ) -> Self {
         let mut found: Vec<(String, Diff<'a>)> = Vec::new();
-        for name in entries.iter().map(|entry| &*entry.api_version).filter(|name| *name != own.name) {
+        for name in entries.iter().map(|entry| &*entry.api_version).filter(|name| *name != own.name)
+        {
             if found.iter().any(|(known, _)| known == name) {
                 continue;
             }
             let Some(schema) = own.converter.schema(name) else { continue };
             let there = |object: &Value| own.converter.convert(object, own.name, name);
-            found.push((name.to_owned(), diff(schema, old.map(there).as_ref(), &there(new), writer.reset)));
+            found.push((
+                name.to_owned(),
+                diff(schema, old.map(there).as_ref(), &there(new), writer.reset),
+            ));
         }
         Self(found)
     }
 
     /// What the write does to an entry's fields; `own` is that in the write's own version.
     pub(super) fn for_entry<'d>(&'d self, entry: &Entry<'_>, own: &'d Diff<'a>) -> &'d Diff<'a> {
-        self.0.iter().find(|(version, _)| *version == entry.api_version).map_or(own, |(_, changes)| changes)
+        self.0
+            .iter()
+            .find(|(version, _)| *version == entry.api_version)
+            .map_or(own, |(_, changes)| changes)
     }
 }
 
@@ -150,11 +168,14 @@ mod tests {
 
     fn fields<'v>(object: &'v Value, manager: &str) -> &'v Value {
         let all = object["metadata"]["managedFields"].as_array().unwrap();
-        all.iter().find(|entry| entry["manager"] == manager).map_or(&Value::Null, |entry| &entry["fieldsV1"]["f:spec"])
+        all.iter()
+            .find(|entry| entry["manager"] == manager)
+            .map_or(&Value::Null, |entry| &entry["fieldsV1"]["f:spec"])
     }
 
     fn made() -> Value {
-        let memory = json!({"name": "memory", "target": {"type": "AverageValue", "averageValue": "1"}});
+        let memory =
+            json!({"name": "memory", "target": {"type": "AverageValue", "averageValue": "1"}});
         let mut object = json!({
             "apiVersion": "autoscaling/v2", "metadata": {"name": "a"},
             "spec": {"maxReplicas": 3, "metrics": [{"type": "Resource", "resource": memory}]},
@@ -169,7 +190,11 @@ mod tests {
         let mut new = old.clone();
         new["spec"]["targetCPUUtilizationPercentage"] = json!(50);
         track_update(schema("v1"), Some(&old), &mut new, &writer("older", "autoscaling/v1"));
-        assert_eq!(*fields(&new, "newer"), json!({"f:maxReplicas": {}}), "the list of metrics is one value");
+        assert_eq!(
+            *fields(&new, "newer"),
+            json!({"f:maxReplicas": {}}),
+            "the list of metrics is one value"
+        );
         assert_eq!(*fields(&new, "older"), json!({"f:targetCPUUtilizationPercentage": {}}));
     }
 
@@ -177,26 +202,40 @@ mod tests {
     fn an_apply_conflicts_with_what_was_written_in_another_version() {
         let live = in_v1(&made());
         let applied = |spec: Value| {
-            let config = json!({"apiVersion": "autoscaling/v1", "metadata": {"name": "a"}, "spec": spec});
-            apply(schema("v1"), Some(&live), &typed(schema("v1"), &config)?, &writer("me", "autoscaling/v1"), false)
+            let config =
+                json!({"apiVersion": "autoscaling/v1", "metadata": {"name": "a"}, "spec": spec});
+            apply(
+                schema("v1"),
+                Some(&live),
+                &typed(schema("v1"), &config)?,
+                &writer("me", "autoscaling/v1"),
+                false,
+            )
         };
         assert_eq!(
             applied(json!({"targetCPUUtilizationPercentage": 50})).unwrap_err().to_string(),
             "Apply failed with 1 conflict: conflict with \"newer\" using autoscaling/v2: .spec.metrics"
         );
-        assert_eq!(*fields(&applied(json!({"maxReplicas": 3})).unwrap(), "newer"), *fields(&live, "newer"));
+        assert_eq!(
+            *fields(&applied(json!({"maxReplicas": 3})).unwrap(), "newer"),
+            *fields(&live, "newer")
+        );
     }
 
     #[test]
     fn fields_applied_in_another_version_are_pruned() {
-        let config =
-            |version: &str, spec: Value| json!({"apiVersion": version, "metadata": {"name": "a"}, "spec": spec});
-        let older =
-            config("autoscaling/v1", json!({"maxReplicas": 3, "minReplicas": 2, "targetCPUUtilizationPercentage": 50}));
-        let first = apply(schema("v1"), None, &older, &writer("me", "autoscaling/v1"), false).unwrap();
+        let config = |version: &str, spec: Value| json!({"apiVersion": version, "metadata": {"name": "a"}, "spec": spec});
+        let older = config(
+            "autoscaling/v1",
+            json!({"maxReplicas": 3, "minReplicas": 2, "targetCPUUtilizationPercentage": 50}),
+        );
+        let first =
+            apply(schema("v1"), None, &older, &writer("me", "autoscaling/v1"), false).unwrap();
         let live = Builtin(schema("v1")).convert(&first, "autoscaling/v1", "autoscaling/v2");
         let newer = config("autoscaling/v2", json!({"maxReplicas": 3}));
-        let second = apply(schema("v2"), Some(&live), &newer, &writer("me", "autoscaling/v2"), false).unwrap();
+        let second =
+            apply(schema("v2"), Some(&live), &newer, &writer("me", "autoscaling/v2"), false)
+                .unwrap();
         // As in kube-apiserver, the target stays: without it the conversion gives a default, so it is never absent.
         assert_eq!(second["spec"], json!({"maxReplicas": 3, "metrics": live["spec"]["metrics"]}));
         assert_eq!(second["metadata"]["managedFields"].as_array().unwrap().len(), 1);

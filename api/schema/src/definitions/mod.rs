@@ -209,10 +209,13 @@ impl Field {
     pub(crate) fn hides(&self, value: &Value) -> bool {
         self.hidden_empty
             && match value {
-                Value::String(text) => text.is_empty() && !matches!(self.ty, Type::IntOrString | Type::Any),
+                Value::String(text) => {
+                    text.is_empty() && !matches!(self.ty, Type::IntOrString | Type::Any)
+                }
                 Value::Bool(set) => !set && self.ty == Type::Boolean,
                 Value::Number(number) => {
-                    matches!(self.ty, Type::Int32 | Type::Int64 | Type::Number) && number.as_f64() == Some(0.0)
+                    matches!(self.ty, Type::Int32 | Type::Int64 | Type::Number)
+                        && number.as_f64() == Some(0.0)
                 }
                 Value::Array(items) => items.is_empty() && matches!(self.ty, Type::List(_)),
                 Value::Object(map) => map.is_empty() && matches!(self.ty, Type::Map(_)),
@@ -240,7 +243,9 @@ impl Definition {
     /// A struct. The order of the fields carries no meaning.
     pub fn structure(name: &str, mut fields: Vec<Field>) -> Self {
         // By length first: most comparisons of the search are then of two integers.
-        fields.sort_by(|a, b| (a.path_element.len(), &a.path_element).cmp(&(b.path_element.len(), &b.path_element)));
+        fields.sort_by(|a, b| {
+            (a.path_element.len(), &a.path_element).cmp(&(b.path_element.len(), &b.path_element))
+        });
         Self {
             name: name.into(),
             fields,
@@ -308,7 +313,11 @@ impl Definitions {
     pub fn new(mut types: Vec<Definition>) -> Self {
         let granularities = table::resolve(&mut types);
         zero_fields::resolve(&mut types);
-        let by_name = types.iter().enumerate().map(|(index, definition)| (definition.name.clone(), index)).collect();
+        let by_name = types
+            .iter()
+            .enumerate()
+            .map(|(index, definition)| (definition.name.clone(), index))
+            .collect();
         Self { types, granularities, by_name }
     }
 
@@ -363,7 +372,8 @@ impl Schema<'static> {
 
     /// The schema of `metadata`.
     pub fn object_meta() -> Self {
-        Self::named("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta").expect("the table has ObjectMeta")
+        Self::named("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta")
+            .expect("the table has ObjectMeta")
     }
 }
 
@@ -421,8 +431,14 @@ mod tests {
         assert_eq!(containers.merge_key.as_deref(), Some("name"));
         assert_eq!(containers.list, ListKind::Map(vec!["name".into()]));
         assert!(field("io.k8s.api.core.v1.PodSpec", "volumes").retain_keys);
-        assert_eq!(field("io.k8s.api.core.v1.PodSpec", "nodeSelector").granularity, Granularity::Leaf);
-        assert_eq!(field("io.k8s.api.core.v1.Container", "args").ty, Type::List(Box::new(Type::String)));
+        assert_eq!(
+            field("io.k8s.api.core.v1.PodSpec", "nodeSelector").granularity,
+            Granularity::Leaf
+        );
+        assert_eq!(
+            field("io.k8s.api.core.v1.Container", "args").ty,
+            Type::List(Box::new(Type::String))
+        );
         assert_eq!(field("io.k8s.api.core.v1.ServicePort", "port").ty, Type::Int32);
         assert_eq!(field("io.k8s.api.core.v1.ServicePort", "targetPort").ty, Type::IntOrString);
         let limits = field("io.k8s.api.core.v1.ResourceRequirements", "limits");
@@ -433,7 +449,10 @@ mod tests {
         assert_eq!(pod.root.go_name(), "v1.Pod");
         assert!(field("io.k8s.api.core.v1.Pod", "spec").in_place);
         assert!(field("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta", "labels").hidden_empty);
-        assert!(!field("io.k8s.api.core.v1.Volume", "name").hidden_empty, "shown although it is empty");
+        assert!(
+            !field("io.k8s.api.core.v1.Volume", "name").hidden_empty,
+            "shown although it is empty"
+        );
         assert!(field("io.k8s.api.core.v1.Probe", "initialDelaySeconds").hidden_empty);
         assert!(
             !field("io.k8s.api.core.v1.Probe", "exec").hidden_empty,
@@ -443,17 +462,25 @@ mod tests {
 
     #[test]
     fn grains_follow_list_kinds_and_atomicity() {
-        assert_eq!(field("io.k8s.api.apps.v1.DeploymentSpec", "selector").granularity, Granularity::Leaf);
+        assert_eq!(
+            field("io.k8s.api.apps.v1.DeploymentSpec", "selector").granularity,
+            Granularity::Leaf
+        );
         assert_eq!(
             field("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta", "finalizers").granularity,
             Granularity::Set
         );
-        let Granularity::Keyed { keys, .. } = &field("io.k8s.api.core.v1.Container", "ports").granularity else {
+        let Granularity::Keyed { keys, .. } =
+            &field("io.k8s.api.core.v1.Container", "ports").granularity
+        else {
             panic!("keyed")
         };
         assert_eq!(keys[0], Key { name: "containerPort".into(), default: None });
         assert_eq!(keys[1], Key { name: "protocol".into(), default: Some("TCP".into()) });
-        assert_eq!(field("io.k8s.api.core.v1.PodSpec", "tolerations").granularity, Granularity::Leaf);
+        assert_eq!(
+            field("io.k8s.api.core.v1.PodSpec", "tolerations").granularity,
+            Granularity::Leaf
+        );
     }
 
     #[test]
@@ -477,13 +504,22 @@ mod tests {
             list: ListKind::Map(vec!["name".into()]),
             ..Field::new("parts", Type::List(Box::new(Type::Struct(0))))
         };
-        let widget = Definition::structure("example.v1.Widget", vec![Field::new("kind", Type::String), parts]);
+        let widget = Definition::structure(
+            "example.v1.Widget",
+            vec![Field::new("kind", Type::String), parts],
+        );
         let definitions = Definitions::new(vec![part, widget]);
         let schema = definitions.named("example.v1.Widget").unwrap();
-        let writer =
-            crate::apply::Writer { manager: "m", api_version: "example/v1", subresource: "", now_us: 0, reset: &[] };
+        let writer = crate::apply::Writer {
+            manager: "m",
+            api_version: "example/v1",
+            subresource: "",
+            now_us: 0,
+            reset: &[],
+        };
         let live = api_json::json!({"metadata": {}, "kind": "Widget", "parts": [{"name": "a", "size": 1}]});
-        let config = api_json::json!({"kind": "Widget", "parts": [{"name": "b"}, {"name": "a", "size": 2}]});
+        let config =
+            api_json::json!({"kind": "Widget", "parts": [{"name": "b"}, {"name": "a", "size": 2}]});
         let config = crate::apply::typed(schema, &config).unwrap();
         let applied = crate::apply::apply(schema, Some(&live), &config, &writer, true).unwrap();
         assert_eq!(applied["parts"], api_json::json!([{"name": "b"}, {"name": "a", "size": 2}]));

@@ -25,12 +25,16 @@ pub(super) fn parse(text: &str) -> Vec<Definition> {
         let Some(last) = definitions.last_mut() else { continue };
         match sigil {
             "g" => {
-                let mut word = || words.next().filter(|word| *word != "-").unwrap_or_default().into();
+                let mut word =
+                    || words.next().filter(|word| *word != "-").unwrap_or_default().into();
                 last.kinds.push((word(), word(), word()));
             }
             "u" => last.unions.push(Union {
                 discriminator: words.next().filter(|word| *word != "-").map(Into::into),
-                fields: words.filter_map(|w| w.split_once('=')).map(|(f, v)| (f.into(), v.into())).collect(),
+                fields: words
+                    .filter_map(|w| w.split_once('='))
+                    .map(|(f, v)| (f.into(), v.into()))
+                    .collect(),
             }),
             "f" => fields.push(field(words, &places)),
             _ => {}
@@ -127,7 +131,11 @@ pub(super) fn read_go(definitions: &mut [Definition], numbers: &str) {
         let mut words = line.split(' ').skip(1);
         let name = words.next().unwrap_or_default();
         let flags: Vec<&str> = words.collect();
-        messages.entry(message).or_default().push((name, flags.contains(&"*"), flags.contains(&"!")));
+        messages.entry(message).or_default().push((
+            name,
+            flags.contains(&"*"),
+            flags.contains(&"!"),
+        ));
     }
     let named: BTreeMap<String, &str> = messages.keys().map(|name| (full(name), *name)).collect();
     for definition in definitions {
@@ -158,7 +166,10 @@ fn shape(text: &str, places: &BTreeMap<&str, usize>) -> Type {
         "w" => Type::Int32,
         "i" => Type::Int64,
         "n" => Type::Number,
-        _ => text.strip_prefix('@').and_then(|name| places.get(name)).map_or(Type::Any, |place| Type::Struct(*place)),
+        _ => text
+            .strip_prefix('@')
+            .and_then(|name| places.get(name))
+            .map_or(Type::Any, |place| Type::Struct(*place)),
     }
 }
 
@@ -171,15 +182,24 @@ pub(super) fn resolve(definitions: &mut [Definition]) -> Vec<Granularity> {
     let granularities: Vec<Granularity> = definitions
         .iter()
         .enumerate()
-        .map(|(place, d)| if d.atomic || d.scalar.is_some() { Granularity::Leaf } else { Granularity::Struct(place) })
+        .map(|(place, d)| {
+            if d.atomic || d.scalar.is_some() {
+                Granularity::Leaf
+            } else {
+                Granularity::Struct(place)
+            }
+        })
         .collect();
     // The source of the table lacks this default of a key: an item of `imagePullSecrets` may have no name.
-    let references = definitions.iter_mut().filter(|d| &*d.name == "io.k8s.api.core.v1.LocalObjectReference");
+    let references =
+        definitions.iter_mut().filter(|d| &*d.name == "io.k8s.api.core.v1.LocalObjectReference");
     references.flat_map(Definition::members_mut).for_each(|name| name.default = Some("".into()));
     // The keys' defaults stand at the fields of the items.
     let defaults: Vec<BTreeMap<Box<str>, api_json::Value>> = definitions
         .iter()
-        .map(|d| d.fields.iter().filter_map(|f| Some((f.name().into(), f.default.clone()?))).collect())
+        .map(|d| {
+            d.fields.iter().filter_map(|f| Some((f.name().into(), f.default.clone()?))).collect()
+        })
         .collect();
     for field in definitions.iter_mut().flat_map(Definition::members_mut) {
         field.granularity = granularity(field, &granularities, &defaults);

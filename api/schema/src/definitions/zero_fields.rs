@@ -85,14 +85,18 @@ pub(super) fn resolve(definitions: &mut [Definition]) {
             parents_of_null: Vec::new(),
         };
     }
-    let mut reaches: Vec<bool> = definitions.iter().map(|definition| !definition.zero_fields.null.is_empty()).collect();
+    let mut reaches: Vec<bool> =
+        definitions.iter().map(|definition| !definition.zero_fields.null.is_empty()).collect();
     loop {
         let mut found = false;
         for (place, definition) in
             definitions.iter().enumerate().filter(|(place, _)| !reaches[*place]).collect::<Vec<_>>()
         {
-            reaches[place] =
-                definition.fields.iter().filter_map(|field| struct_of(&field.ty)).any(|below| reaches[below]);
+            reaches[place] = definition
+                .fields
+                .iter()
+                .filter_map(|field| struct_of(&field.ty))
+                .any(|below| reaches[below]);
             found |= reaches[place];
         }
         if !found {
@@ -125,17 +129,29 @@ mod tests {
         let kinds = KINDS.iter().filter(|kind| kind.kind != "CustomResourceDefinition");
         let always = ["priority", "replicas", "restartPolicy", "storageClassName"];
         let mut todo: Vec<_> = kinds.map(|kind| ("", Schema::of(kind).unwrap().index())).collect();
-        let (mut seen, mut fields) = (BTreeSet::new(), BTreeMap::<_, (Value, BTreeSet<bool>)>::new());
+        let (mut seen, mut fields) =
+            (BTreeSet::new(), BTreeMap::<_, (Value, BTreeSet<bool>)>::new());
         while let Some((owner, place)) = todo.pop() {
             let definition = Definitions::builtin().at(place);
             // Protobuf, the source of the table, has the type of an object in its envelope.
-            let is_type = |name: &str| !definition.kinds.is_empty() && matches!(name, "apiVersion" | "kind");
-            for field in definition.fields().iter().filter(|f| !always.contains(&f.name()) && !is_type(f.name())) {
+            let is_type =
+                |name: &str| !definition.kinds.is_empty() && matches!(name, "apiVersion" | "kind");
+            for field in definition
+                .fields()
+                .iter()
+                .filter(|f| !always.contains(&f.name()) && !is_type(f.name()))
+            {
                 let below = struct_of(&field.ty).filter(|_| !matches!(field.ty, Type::Map(_)));
-                todo.extend(below.map(|below| (field.name(), below)).filter(|next| seen.insert(*next)));
+                todo.extend(
+                    below.map(|below| (field.name(), below)).filter(|next| seen.insert(*next)),
+                );
                 let plain = Field { pointer: false, shown_empty: true, ..field.clone() };
                 if let Some(zero) = plain.zero().filter(|_| !owner.is_empty()) {
-                    fields.entry((owner, field.name())).or_insert((zero, BTreeSet::new())).1.insert(field.pointer);
+                    fields
+                        .entry((owner, field.name()))
+                        .or_insert((zero, BTreeSet::new()))
+                        .1
+                        .insert(field.pointer);
                 }
             }
         }

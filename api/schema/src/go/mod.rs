@@ -71,7 +71,9 @@ pub fn text_of(value: &Value) -> String {
     match value {
         Value::Null => "<nil>".to_owned(),
         Value::String(text) => text.to_string(),
-        Value::Array(items) => format!("[{}]", items.iter().map(text_of).collect::<Vec<_>>().join(" ")),
+        Value::Array(items) => {
+            format!("[{}]", items.iter().map(text_of).collect::<Vec<_>>().join(" "))
+        }
         Value::Object(map) => {
             let mut entries: Vec<String> =
                 map.iter().map(|(name, value)| format!("{name}:{}", text_of(value))).collect();

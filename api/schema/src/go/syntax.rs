@@ -162,7 +162,10 @@ impl Scanner<'_> {
         for expected in word.bytes() {
             let found = self.scalar_byte();
             if found != expected {
-                return Err(invalid(found, &format!("in literal {word} (expecting '{}')", char::from(expected))));
+                return Err(invalid(
+                    found,
+                    &format!("in literal {word} (expecting '{}')", char::from(expected)),
+                ));
             }
             self.at += 1;
         }
@@ -214,8 +217,9 @@ mod tests {
 
     #[test]
     fn bad_json_is_explained_as_go_explains_it() {
-        let check =
-            |text: &str, expected: &str| assert_eq!(json_error(text.as_bytes()).as_deref(), Some(expected), "{text}");
+        let check = |text: &str, expected: &str| {
+            assert_eq!(json_error(text.as_bytes()).as_deref(), Some(expected), "{text}")
+        };
         check("{\"a\":1,}", "invalid character '}' looking for beginning of object key string");
         check("{\"a\" 1}", "invalid character '1' after object key");
         check("{\"a\":1 \"b\"}", "invalid character '\"' after object key:value pair");

@@ -49,14 +49,20 @@ pub fn standard_properties(metadata: &str, dialect: Dialect) -> [(&'static str, 
     let reference = dialect.reference(&format!("io.k8s.apimachinery.pkg.apis.meta.v1.{metadata}"));
     let metadata = if dialect == Dialect::V3 { json!({"allOf": [reference]}) } else { reference };
     let string = json!({"type": "string"});
-    [("apiVersion", string.clone()), ("kind", string), ("metadata", metadata)].map(|(name, mut property)| {
-        property["description"] = descriptions::of_field("", name).into();
-        (name, property)
-    })
+    [("apiVersion", string.clone()), ("kind", string), ("metadata", metadata)].map(
+        |(name, mut property)| {
+            property["description"] = descriptions::of_field("", name).into();
+            (name, property)
+        },
+    )
 }
 
 /// The built-in schemas of kinds, their lists and subresources, some `others`, and all that they refer to, by name.
-pub(super) fn of_kinds<'n>(kinds: &[&Kind], others: impl IntoIterator<Item = &'n str>, dialect: Dialect) -> Map {
+pub(super) fn of_kinds<'n>(
+    kinds: &[&Kind],
+    others: impl IntoIterator<Item = &'n str>,
+    dialect: Dialect,
+) -> Map {
     let mut names = roots(kinds);
     names.extend(others.into_iter().chain(COMMON).map(str::to_owned));
     named(names.iter().map(String::as_str), dialect)
@@ -66,9 +72,16 @@ pub(super) fn of_kinds<'n>(kinds: &[&Kind], others: impl IntoIterator<Item = &'n
 pub(super) fn roots(kinds: &[&Kind]) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for kind in kinds {
-        let parts = kind.subresources.iter().filter_map(|subresource| subresource_schema(kind, subresource));
-        names.extend(parts.chain([kind.schema]).map(str::to_owned).chain([format!("{}List", kind.schema)]));
-        names.extend((!kind.is_custom() && kind.verbs.contains(&"watch")).then(|| WATCH_EVENT.to_owned()));
+        let parts = kind
+            .subresources
+            .iter()
+            .filter_map(|subresource| subresource_schema(kind, subresource));
+        names.extend(
+            parts.chain([kind.schema]).map(str::to_owned).chain([format!("{}List", kind.schema)]),
+        );
+        names.extend(
+            (!kind.is_custom() && kind.verbs.contains(&"watch")).then(|| WATCH_EVENT.to_owned()),
+        );
     }
     names.retain(|name| Definitions::builtin().named(name).is_some());
     names
@@ -80,15 +93,21 @@ pub(super) fn named<'n>(roots: impl IntoIterator<Item = &'n str>, dialect: Diale
     for name in roots {
         collect(definitions, name, &mut names);
     }
-    names.iter().filter_map(|name| Some((name.clone(), schema(definitions.named(name)?.root, dialect)))).collect()
+    names
+        .iter()
+        .filter_map(|name| Some((name.clone(), schema(definitions.named(name)?.root, dialect))))
+        .collect()
 }
 
 /// The name of the type of the JSON that a field embeds, if it does.
 fn embedded(owner: &Definition, field: &Field) -> String {
-    let extensions = |name: &str| format!("io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.{name}");
+    let extensions =
+        |name: &str| format!("io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.{name}");
     match (owner.short_name(), field.name()) {
         ("JSONSchemaProps", "items") => extensions("JSONSchemaPropsOrArray"),
-        ("JSONSchemaProps", "additionalItems" | "additionalProperties") => extensions("JSONSchemaPropsOrBool"),
+        ("JSONSchemaProps", "additionalItems" | "additionalProperties") => {
+            extensions("JSONSchemaPropsOrBool")
+        }
         ("JSONSchemaProps", "dependencies") => extensions("JSONSchemaPropsOrStringArray"),
         ("JSONSchemaProps", _) => extensions("JSON"),
         ("ManagedFieldsEntry", _) => "io.k8s.apimachinery.pkg.apis.meta.v1.FieldsV1".to_owned(),
@@ -97,7 +116,10 @@ fn embedded(owner: &Definition, field: &Field) -> String {
 }
 
 /// The type that a subresource takes and returns; `None` when it is no object (`log`, say).
-pub(super) fn subresource_schema(kind: &Kind, subresource: &api_kinds::Subresource) -> Option<&'static str> {
+pub(super) fn subresource_schema(
+    kind: &Kind,
+    subresource: &api_kinds::Subresource,
+) -> Option<&'static str> {
     if matches!(subresource.name, "log" | "exec" | "attach" | "portforward" | "proxy") {
         return None;
     }
@@ -105,9 +127,11 @@ pub(super) fn subresource_schema(kind: &Kind, subresource: &api_kinds::Subresour
         return Some(kind.schema);
     }
     let (group, version) = subresource.group_version.unwrap_or((kind.group, kind.version));
-    let mine =
-        |(g, v, k): &(Box<str>, Box<str>, Box<str>)| **g == *group && **v == *version && **k == *subresource.kind;
-    let found = Definitions::builtin().all().iter().find(|definition| definition.kinds.iter().any(mine));
+    let mine = |(g, v, k): &(Box<str>, Box<str>, Box<str>)| {
+        **g == *group && **v == *version && **k == *subresource.kind
+    };
+    let found =
+        Definitions::builtin().all().iter().find(|definition| definition.kinds.iter().any(mine));
     found.map(|definition| &*definition.name)
 }
 
@@ -121,7 +145,12 @@ fn collect(definitions: &Definitions, name: &str, into: &mut BTreeSet<String>) {
     }
 }
 
-fn collect_type(definitions: &Definitions, ty: &Type, embedded: &dyn Fn() -> String, into: &mut BTreeSet<String>) {
+fn collect_type(
+    definitions: &Definitions,
+    ty: &Type,
+    embedded: &dyn Fn() -> String,
+    into: &mut BTreeSet<String>,
+) {
     match ty {
         Type::Struct(index) => collect(definitions, &definitions.at(*index).name, into),
         Type::List(inner) | Type::Map(inner) => collect_type(definitions, inner, embedded, into),
@@ -151,12 +180,15 @@ fn schema(definition: &'static Definition, dialect: Dialect) -> Value {
         schema.insert("description".to_owned(), text.into());
     }
     schema.insert("type".to_owned(), json!("object"));
-    let required: Vec<&&str> = fields.iter().filter(|(_, field)| field.required).map(|(name, _)| name).collect();
+    let required: Vec<&&str> =
+        fields.iter().filter(|(_, field)| field.required).map(|(name, _)| name).collect();
     if !required.is_empty() {
         schema.insert("required".to_owned(), json!(required));
     }
     if !fields.is_empty() {
-        let properties = fields.iter().map(|(name, field)| ((*name).to_owned(), property(definition, field, dialect)));
+        let properties = fields
+            .iter()
+            .map(|(name, field)| ((*name).to_owned(), property(definition, field, dialect)));
         schema.insert("properties".to_owned(), Value::Object(properties.collect()));
     }
     if definition.atomic {
@@ -164,7 +196,9 @@ fn schema(definition: &'static Definition, dialect: Dialect) -> Value {
     }
     if !definition.kinds.is_empty() {
         let kinds = definition.kinds.iter();
-        let kinds = kinds.map(|(group, version, kind)| json!({"group": group, "version": version, "kind": kind}));
+        let kinds = kinds.map(
+            |(group, version, kind)| json!({"group": group, "version": version, "kind": kind}),
+        );
         schema.insert("x-kubernetes-group-version-kind".to_owned(), Value::Array(kinds.collect()));
     }
     if !definition.unions.is_empty() {
@@ -175,9 +209,12 @@ fn schema(definition: &'static Definition, dialect: Dialect) -> Value {
 
 fn unions(definition: &Definition) -> Value {
     let unions = definition.unions.iter().map(|union| {
-        let fields: Map = union.fields.iter().map(|(field, value)| (field.to_string(), json!(value))).collect();
+        let fields: Map =
+            union.fields.iter().map(|(field, value)| (field.to_string(), json!(value))).collect();
         match &union.discriminator {
-            Some(discriminator) => json!({"discriminator": discriminator, "fields-to-discriminateBy": fields}),
+            Some(discriminator) => {
+                json!({"discriminator": discriminator, "fields-to-discriminateBy": fields})
+            }
             None => json!({"fields-to-discriminateBy": fields}),
         }
     });
@@ -210,7 +247,8 @@ fn property(owner: &Definition, field: &'static Field, dialect: Dialect) -> Valu
 
 fn extensions(field: &Field) -> Map {
     let mut facts = Map::new();
-    let mut put = |name: &str, value: Value| drop(facts.insert(format!("x-kubernetes-{name}"), value));
+    let mut put =
+        |name: &str, value: Value| drop(facts.insert(format!("x-kubernetes-{name}"), value));
     match &field.list {
         ListKind::Atomic if field.atomic && matches!(field.ty, Type::List(_) | Type::Bytes) => {
             put("list-type", json!("atomic"))
@@ -230,8 +268,10 @@ fn extensions(field: &Field) -> Map {
     if let Some(key) = &field.merge_key {
         put("patch-merge-key", json!(key));
     }
-    let strategies = [(field.merge, "merge"), (field.retain_keys, "retainKeys"), (field.replace, "replace")];
-    let strategies: Vec<&str> = strategies.iter().filter(|(has, _)| *has).map(|(_, name)| *name).collect();
+    let strategies =
+        [(field.merge, "merge"), (field.retain_keys, "retainKeys"), (field.replace, "replace")];
+    let strategies: Vec<&str> =
+        strategies.iter().filter(|(has, _)| *has).map(|(_, name)| *name).collect();
     if !strategies.is_empty() {
         put("patch-strategy", json!(strategies.join(",")));
     }
@@ -252,7 +292,9 @@ fn shape(ty: &Type, embedded: &dyn Fn() -> String, dialect: Dialect) -> Value {
         Type::Time => dialect.reference(TIME),
         Type::MicroTime => dialect.reference(MICRO_TIME),
         Type::List(inner) => json!({"type": "array", "items": shape(inner, embedded, dialect)}),
-        Type::Map(inner) => json!({"type": "object", "additionalProperties": shape(inner, embedded, dialect)}),
+        Type::Map(inner) => {
+            json!({"type": "object", "additionalProperties": shape(inner, embedded, dialect)})
+        }
         Type::Struct(index) => dialect.reference(&Definitions::builtin().at(*index).name),
     }
 }

@@ -64,7 +64,10 @@ mod tests {
     fn everything_described_exists() {
         for (owner, field) in texts().0.keys().filter(|(owner, _)| owner != ANY) {
             let schema = Schema::named(owner).unwrap_or_else(|| panic!("no type {owner}"));
-            assert!(field.is_empty() || schema.root.field(field).is_some(), "{owner} has no field {field}");
+            assert!(
+                field.is_empty() || schema.root.field(field).is_some(),
+                "{owner} has no field {field}"
+            );
         }
     }
 

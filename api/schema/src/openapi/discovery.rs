@@ -27,15 +27,34 @@ impl DiscoveryPath {
     /// The paths above the group versions of built-in kinds. A group comes once for each of its kinds.
     pub(super) fn above<'k>(kinds: &'k [&Kind]) -> impl Iterator<Item = Self> + 'k {
         let roots = [
-            Self::new("version", "version.Info", "version", "getCodeVersion", "get the server's version"),
-            Self::new("api", "apis.meta.v1.APIVersions", "core", "getCoreAPIVersions", "list the core versions"),
-            Self::new("apis", "apis.meta.v1.APIGroupList", "apis", "getAPIVersions", "list the API groups"),
+            Self::new(
+                "version",
+                "version.Info",
+                "version",
+                "getCodeVersion",
+                "get the server's version",
+            ),
+            Self::new(
+                "api",
+                "apis.meta.v1.APIVersions",
+                "core",
+                "getCoreAPIVersions",
+                "list the core versions",
+            ),
+            Self::new(
+                "apis",
+                "apis.meta.v1.APIGroupList",
+                "apis",
+                "getAPIVersions",
+                "list the API groups",
+            ),
         ];
-        let groups = kinds.iter().filter(|kind| !kind.is_custom() && !kind.group.is_empty()).map(|kind| {
-            let (path, tag) = (format!("apis/{}", kind.group), group_tag(kind));
-            let id = format!("get{}APIGroup", capitalized(&tag));
-            Self::new(&path, "apis.meta.v1.APIGroup", &tag, &id, "list the group's versions")
-        });
+        let groups =
+            kinds.iter().filter(|kind| !kind.is_custom() && !kind.group.is_empty()).map(|kind| {
+                let (path, tag) = (format!("apis/{}", kind.group), group_tag(kind));
+                let id = format!("get{}APIGroup", capitalized(&tag));
+                Self::new(&path, "apis.meta.v1.APIGroup", &tag, &id, "list the group's versions")
+            });
         roots.into_iter().chain(groups)
     }
 
@@ -44,7 +63,13 @@ impl DiscoveryPath {
         let (group, version) = (group_tag(kind), kind.version);
         let id = format!("get{}{}APIResources", capitalized(&group), capitalized(version));
         let tag = format!("{group}_{version}");
-        Self::new(&group_path(kind), "apis.meta.v1.APIResourceList", &tag, &id, "list the version's resources")
+        Self::new(
+            &group_path(kind),
+            "apis.meta.v1.APIResourceList",
+            &tag,
+            &id,
+            "list the version's resources",
+        )
     }
 
     /// Its key and its value among the paths of a document.

@@ -32,7 +32,9 @@ pub fn hash(bytes: &[u8]) -> String {
 
 /// A hash of the types, descriptions and enums that documents are made from.
 pub fn tables_hash() -> String {
-    [crate::definitions::TABLE, descriptions::TABLE, values::ENUMS].map(|table| hash(table.as_bytes())).concat()
+    [crate::definitions::TABLE, descriptions::TABLE, values::ENUMS]
+        .map(|table| hash(table.as_bytes()))
+        .concat()
 }
 
 /// `api/v1`, `apis/apps/v1`
@@ -50,14 +52,19 @@ pub fn v3(kinds: &[&Kind]) -> Outline {
     for kind in kinds.iter().filter(|kind| !kind.is_custom()) {
         paths::describe(kind, &group_path(kind), &mut items);
     }
-    let resources = kinds.iter().find(|kind| !kind.is_custom()).map(|kind| DiscoveryPath::of_version(kind));
+    let resources =
+        kinds.iter().find(|kind| !kind.is_custom()).map(|kind| DiscoveryPath::of_version(kind));
     items.extend(resources.iter().map(|path| path.item(Dialect::V3)));
-    v3_document(items, components::of_kinds(kinds, resources.as_ref().map(|path| &*path.schema), Dialect::V3))
+    v3_document(
+        items,
+        components::of_kinds(kinds, resources.as_ref().map(|path| &*path.schema), Dialect::V3),
+    )
 }
 
 /// All that decides the outline of [`v3`]. It has no custom name, so a cache by this key does not grow as groups come and go.
 pub fn v3_key(kinds: &[&Kind]) -> String {
-    let builtin: Vec<_> = kinds.iter().filter(|kind| !kind.is_custom()).map(|kind| kind.schema).collect();
+    let builtin: Vec<_> =
+        kinds.iter().filter(|kind| !kind.is_custom()).map(|kind| kind.schema).collect();
     format!("{builtin:?} {:?}", components::roots(kinds))
 }
 
@@ -76,7 +83,10 @@ pub fn v3_discovery_paths(kinds: &[&Kind]) -> Vec<String> {
 /// The document of one of [`v3_discovery_paths`].
 pub fn v3_discovery(kinds: &[&Kind], path: &str) -> Option<Outline> {
     let above = DiscoveryPath::above(kinds).find(|above| above.path == path)?;
-    Some(v3_document(Map::from_iter([above.item(Dialect::V3)]), components::named([&*above.schema], Dialect::V3)))
+    Some(v3_document(
+        Map::from_iter([above.item(Dialect::V3)]),
+        components::named([&*above.schema], Dialect::V3),
+    ))
 }
 
 fn v3_document(items: Map, schemas: Map) -> Outline {
@@ -112,14 +122,18 @@ mod tests {
             Value::Object(map) => {
                 for (name, value) in map {
                     match value.as_str().filter(|_| name == "$ref") {
-                        Some(target) if schemas.get(target.trim_start_matches(prefix)).is_none() => {
+                        Some(target)
+                            if schemas.get(target.trim_start_matches(prefix)).is_none() =>
+                        {
                             found.push(target.to_owned());
                         }
                         _ => dangling(value, prefix, schemas, found),
                     }
                 }
             }
-            Value::Array(items) => items.iter().for_each(|item| dangling(item, prefix, schemas, found)),
+            Value::Array(items) => {
+                items.iter().for_each(|item| dangling(item, prefix, schemas, found))
+            }
             _ => {}
         }
     }
@@ -130,14 +144,21 @@ mod tests {
             let path = group_path(kind);
             let document = document(&path);
             let mut found = Vec::new();
-            dangling(&document, "#/components/schemas/", &document["components"]["schemas"], &mut found);
+            dangling(
+                &document,
+                "#/components/schemas/",
+                &document["components"]["schemas"],
+                &mut found,
+            );
             assert_eq!(found, Vec::<String>::new(), "{path}");
             let gvk = json!({"group": kind.group, "version": kind.version, "kind": kind.kind});
             let schema = &document["components"]["schemas"][kind.schema];
             assert_eq!(schema["x-kubernetes-group-version-kind"][0], gvk, "{}", kind.schema);
         }
-        let swagger: Value =
-            api_json::from_slice(&swagger_json(&[&SwaggerFragment::of_builtin(KINDS)]).chunks().concat()).unwrap();
+        let swagger: Value = api_json::from_slice(
+            &swagger_json(&[&SwaggerFragment::of_builtin(KINDS)]).chunks().concat(),
+        )
+        .unwrap();
         let mut found = Vec::new();
         dangling(&swagger, "#/definitions/", &swagger["definitions"], &mut found);
         assert_eq!(found, Vec::<String>::new());
@@ -153,16 +174,26 @@ mod tests {
         assert_eq!(pods["delete"]["operationId"], "deleteCoreV1CollectionNamespacedPod");
         let patch = &document["paths"]["/api/v1/namespaces/{namespace}/pods/{name}"]["patch"];
         assert_eq!(patch["x-kubernetes-group-version-kind"], gvk);
-        let parameters: Vec<&str> =
-            patch["parameters"].as_array().unwrap().iter().map(|p| p["name"].as_str().unwrap()).collect();
+        let parameters: Vec<&str> = patch["parameters"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|p| p["name"].as_str().unwrap())
+            .collect();
         assert_eq!(parameters, ["dryRun", "fieldManager", "fieldValidation", "force"]);
         let spec = &document["components"]["schemas"]["io.k8s.api.core.v1.PodSpec"];
         let containers = &spec["properties"]["containers"];
         assert_eq!(containers["x-kubernetes-patch-merge-key"], "name");
         assert_eq!(containers["x-kubernetes-patch-strategy"], "merge");
         assert_eq!(containers["x-kubernetes-list-type"], "map");
-        assert_eq!(containers["items"]["$ref"], "#/components/schemas/io.k8s.api.core.v1.Container");
-        assert_eq!(spec["properties"]["volumes"]["x-kubernetes-patch-strategy"], "merge,retainKeys");
+        assert_eq!(
+            containers["items"]["$ref"],
+            "#/components/schemas/io.k8s.api.core.v1.Container"
+        );
+        assert_eq!(
+            spec["properties"]["volumes"]["x-kubernetes-patch-strategy"],
+            "merge,retainKeys"
+        );
         assert_eq!(spec["required"], json!(["containers"]));
     }
 
@@ -177,19 +208,26 @@ mod tests {
             ("RBDPersistentVolumeSource", "pool", "default", json!("rbd")),
             ("PersistentVolumeSpec", "claimRef", "x-kubernetes-map-type", json!("granular")),
         ] {
-            let schema = &document["components"]["schemas"][format!("io.k8s.api.core.v1.{owner}").as_str()];
+            let schema =
+                &document["components"]["schemas"][format!("io.k8s.api.core.v1.{owner}").as_str()];
             assert_eq!(schema["properties"][field][fact], expected, "{owner}.{field}");
         }
     }
 
     #[test]
     fn discovery_has_documents_of_its_own() {
-        for (path, id) in
-            [("api", "getCoreAPIVersions"), ("apis/rbac.authorization.k8s.io", "getRbacAuthorizationAPIGroup")]
-        {
+        for (path, id) in [
+            ("api", "getCoreAPIVersions"),
+            ("apis/rbac.authorization.k8s.io", "getRbacAuthorizationAPIGroup"),
+        ] {
             let (document, mut found) = (v3_discovery(KINDS, path).unwrap(), Vec::new());
             let document: Value = api_json::from_slice(&document.chunks().concat()).unwrap();
-            dangling(&document, "#/components/schemas/", &document["components"]["schemas"], &mut found);
+            dangling(
+                &document,
+                "#/components/schemas/",
+                &document["components"]["schemas"],
+                &mut found,
+            );
             assert_eq!(found, [""; 0]);
             assert_eq!(document["paths"][format!("/{path}/").as_str()]["get"]["operationId"], id);
         }

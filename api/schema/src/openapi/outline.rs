@@ -28,7 +28,9 @@ impl Outline {
         let mut pieces = vec![text(&self.head)];
         pieces.extend(self.paths.iter().map(text).chain(paths).flat_map(separated).skip(1));
         pieces.push(text(&self.middle));
-        pieces.extend(schemas.into_iter().chain(self.schemas.iter().map(text)).flat_map(separated).skip(1));
+        pieces.extend(
+            schemas.into_iter().chain(self.schemas.iter().map(text)).flat_map(separated).skip(1),
+        );
         pieces.push(text(&self.tail));
         pieces
     }

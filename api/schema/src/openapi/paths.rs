@@ -77,7 +77,8 @@ impl Action {
 
     /// Query parameters and their types.
     pub(super) fn parameters(self) -> Vec<(&'static str, &'static str)> {
-        let write = [("dryRun", "string"), ("fieldManager", "string"), ("fieldValidation", "string")];
+        let write =
+            [("dryRun", "string"), ("fieldManager", "string"), ("fieldValidation", "string")];
         match self {
             Self::Get | Self::Connect(_) => Vec::new(),
             Self::List => LIST_PARAMETERS.to_vec(),
@@ -85,8 +86,9 @@ impl Action {
             Self::Patch => write.into_iter().chain([("force", "boolean")]).collect(),
             Self::Delete => DELETE_PARAMETERS.to_vec(),
             Self::DeleteCollection => {
-                let listing =
-                    LIST_PARAMETERS.into_iter().filter(|(name, _)| !matches!(*name, "allowWatchBookmarks" | "watch"));
+                let listing = LIST_PARAMETERS
+                    .into_iter()
+                    .filter(|(name, _)| !matches!(*name, "allowWatchBookmarks" | "watch"));
                 DELETE_PARAMETERS.into_iter().chain(listing).collect()
             }
         }
@@ -128,13 +130,16 @@ impl Operation<'_> {
         match self.action {
             Action::List => Some(list_schema_name(self.kind)),
             Action::Delete if self.kind.returns_deleted => Some(self.kind.schema.to_owned()),
-            Action::Delete | Action::DeleteCollection => Some("io.k8s.apimachinery.pkg.apis.meta.v1.Status".to_owned()),
+            Action::Delete | Action::DeleteCollection => {
+                Some("io.k8s.apimachinery.pkg.apis.meta.v1.Status".to_owned())
+            }
             _ => self.schema().map(str::to_owned),
         }
     }
 
     pub(super) fn gvk(&self) -> Value {
-        let (mut group, mut version, mut kind) = (self.kind.group, self.kind.version, self.kind.kind);
+        let (mut group, mut version, mut kind) =
+            (self.kind.group, self.kind.version, self.kind.kind);
         if let Some(subresource) = self.subresource {
             (group, version) = subresource.group_version.unwrap_or((group, version));
             kind = subresource.kind;
@@ -149,7 +154,10 @@ impl Operation<'_> {
 
     pub(super) fn description(&self) -> String {
         let kind = self.kind.kind;
-        let part = self.subresource.map(|subresource| format!("{} of ", subresource.name)).unwrap_or_default();
+        let part = self
+            .subresource
+            .map(|subresource| format!("{} of ", subresource.name))
+            .unwrap_or_default();
         let article = if kind.starts_with(['A', 'E', 'I', 'O', 'U']) { "an" } else { "a" };
         match self.action {
             Action::Get | Action::Put => format!("{} {part}the specified {kind}", self.action.id()),
@@ -157,7 +165,9 @@ impl Operation<'_> {
             Action::List => format!("list or watch objects of kind {kind}"),
             Action::Patch => format!("partially update {part}the specified {kind}"),
             Action::DeleteCollection => format!("delete collection of {kind}"),
-            Action::Connect(method) => format!("connect {} requests to {part}{kind}", method.to_uppercase()),
+            Action::Connect(method) => {
+                format!("connect {} requests to {part}{kind}", method.to_uppercase())
+            }
         }
     }
 
@@ -173,7 +183,11 @@ impl Operation<'_> {
     /// `createCoreV1NamespacedPod`
     pub(super) fn id(&self) -> String {
         let tag: String = self.tag().split('_').map(capitalized).collect();
-        let scope = if self.kind.scope == Scope::Namespaced && !self.everywhere { "Namespaced" } else { "" };
+        let scope = if self.kind.scope == Scope::Namespaced && !self.everywhere {
+            "Namespaced"
+        } else {
+            ""
+        };
         let subresource = self.subresource.map(|s| capitalized(s.name)).unwrap_or_default();
         let everywhere = if self.everywhere { "ForAllNamespaces" } else { "" };
         let manner = match self.action {
@@ -181,7 +195,11 @@ impl Operation<'_> {
             Action::Connect(method) => capitalized(method),
             _ => String::new(),
         };
-        format!("{}{tag}{manner}{scope}{}{subresource}{everywhere}", self.action.id(), self.kind.kind)
+        format!(
+            "{}{tag}{manner}{scope}{}{subresource}{everywhere}",
+            self.action.id(),
+            self.kind.kind
+        )
     }
 }
 
@@ -202,12 +220,17 @@ pub(super) fn operations<'a>(kind: &'a Kind, group: &str) -> Vec<(String, Vec<Op
     let has = |verb: &str| kind.verbs.contains(&verb);
     let operation = |action| Operation { kind, action, everywhere: false, subresource: None };
     let pick = |candidates: &[(&str, Action)]| -> Vec<Operation<'a>> {
-        candidates.iter().filter(|(verb, _)| has(verb)).map(|(_, action)| operation(*action)).collect()
+        candidates
+            .iter()
+            .filter(|(verb, _)| has(verb))
+            .map(|(_, action)| operation(*action))
+            .collect()
     };
     let mut paths = Vec::new();
     let collection = match kind.scope {
         Scope::Namespaced => {
-            let everywhere = has("list").then(|| Operation { everywhere: true, ..operation(Action::List) });
+            let everywhere =
+                has("list").then(|| Operation { everywhere: true, ..operation(Action::List) });
             paths.push((format!("/{group}/{}", kind.plural), everywhere.into_iter().collect()));
             format!("/{group}/namespaces/{{namespace}}/{}", kind.plural)
         }
@@ -216,11 +239,20 @@ pub(super) fn operations<'a>(kind: &'a Kind, group: &str) -> Vec<(String, Vec<Op
     let item = format!("{collection}/{{name}}");
     paths.push((
         collection,
-        pick(&[("list", Action::List), ("create", Action::Post), ("deletecollection", Action::DeleteCollection)]),
+        pick(&[
+            ("list", Action::List),
+            ("create", Action::Post),
+            ("deletecollection", Action::DeleteCollection),
+        ]),
     ));
     paths.push((
         item.clone(),
-        pick(&[("get", Action::Get), ("update", Action::Put), ("delete", Action::Delete), ("patch", Action::Patch)]),
+        pick(&[
+            ("get", Action::Get),
+            ("update", Action::Put),
+            ("delete", Action::Delete),
+            ("patch", Action::Patch),
+        ]),
     ));
     for subresource in kind.subresources {
         let connects = matches!(subresource.name, "exec" | "attach" | "portforward" | "proxy");
@@ -235,7 +267,8 @@ pub(super) fn operations<'a>(kind: &'a Kind, group: &str) -> Vec<(String, Vec<Op
             "delete" => Some(Action::Delete),
             _ => None,
         });
-        let operations = actions.map(|action| Operation { subresource: Some(subresource), ..operation(action) });
+        let operations =
+            actions.map(|action| Operation { subresource: Some(subresource), ..operation(action) });
         paths.push((format!("{item}/{}", subresource.name), operations.collect()));
     }
     paths.retain(|(_, operations): &(String, Vec<Operation<'_>>)| !operations.is_empty());
@@ -288,8 +321,7 @@ fn v3_operation(operation: &Operation<'_>) -> Value {
         }
         None => json!({"*/*": {"schema": {"type": "string"}}}),
     };
-    let mut responses =
-        json!({"200": {"description": "OK", "content": content}, "401": {"description": "Unauthorized"}});
+    let mut responses = json!({"200": {"description": "OK", "content": content}, "401": {"description": "Unauthorized"}});
     if matches!(operation.action, Action::Post | Action::Put | Action::Patch) {
         responses["201"] = json!({"description": "Created", "content": content});
     }
@@ -304,12 +336,22 @@ fn v3_body(operation: &Operation<'_>) -> Option<Value> {
     let content = match operation.action {
         Action::Patch => {
             let patch = json!({"schema": Dialect::V3.reference("io.k8s.apimachinery.pkg.apis.meta.v1.Patch")});
-            Value::Object(operation.consumes().iter().map(|ty| ((*ty).to_owned(), patch.clone())).collect())
+            Value::Object(
+                operation.consumes().iter().map(|ty| ((*ty).to_owned(), patch.clone())).collect(),
+            )
         }
-        Action::Post | Action::Put => json!({"*/*": {"schema": Dialect::V3.reference(operation.schema()?)}}),
-        Action::Delete | Action::DeleteCollection => json!({"*/*": {"schema": Dialect::V3.reference(delete)}}),
+        Action::Post | Action::Put => {
+            json!({"*/*": {"schema": Dialect::V3.reference(operation.schema()?)}})
+        }
+        Action::Delete | Action::DeleteCollection => {
+            json!({"*/*": {"schema": Dialect::V3.reference(delete)}})
+        }
         _ => return None,
     };
     let required = matches!(operation.action, Action::Patch | Action::Post | Action::Put);
-    Some(if required { json!({"content": content, "required": true}) } else { json!({"content": content}) })
+    Some(if required {
+        json!({"content": content, "required": true})
+    } else {
+        json!({"content": content})
+    })
 }

@@ -41,7 +41,8 @@ enum Shape {
 }
 
 use Shape::{
-    Any, Anys, Double, Each, Entries, Flag, Inside, Integer, One, Parameters, Requirements, Text, Texts, TypeName,
+    Any, Anys, Double, Each, Entries, Flag, Inside, Integer, One, Parameters, Requirements, Text,
+    Texts, TypeName,
 };
 
 static DOCUMENT: Message = Message {
@@ -55,7 +56,8 @@ static DOCUMENT: Message = Message {
     ],
     extensions: 16,
 };
-static INFO: Message = Message { fields: &[("title", 1, Text), ("version", 2, Text)], extensions: 7 };
+static INFO: Message =
+    Message { fields: &[("title", 1, Text), ("version", 2, Text)], extensions: 7 };
 static API_KEY: Message = Message {
     fields: &[("type", 1, Text), ("name", 2, Text), ("in", 3, Text), ("description", 4, Text)],
     extensions: 5,
@@ -83,8 +85,10 @@ static OPERATION: Message = Message {
     ],
     extensions: 13,
 };
-static RESPONSE: Message =
-    Message { fields: &[("description", 1, Text), ("schema", 2, Inside(&[1], &SCHEMA))], extensions: 5 };
+static RESPONSE: Message = Message {
+    fields: &[("description", 1, Text), ("schema", 2, Inside(&[1], &SCHEMA))],
+    extensions: 5,
+};
 static BODY: Message = Message {
     fields: &[
         ("description", 1, Text),
@@ -181,7 +185,9 @@ fn put(number: u32, shape: &Shape, value: &Value, out: &mut Vec<u8>) {
         Texts => items().for_each(|item| put_bytes(out, number, text(item).as_bytes())),
         One(message) => put_bytes(out, number, &inside(&[], message, value)),
         Inside(numbers, message) => put_bytes(out, number, &inside(numbers, message, value)),
-        Each(numbers, message) => items().for_each(|item| put_bytes(out, number, &inside(numbers, message, item))),
+        Each(numbers, message) => {
+            items().for_each(|item| put_bytes(out, number, &inside(numbers, message, item)))
+        }
         Entries(at, numbers, message) => {
             let mut entries = Vec::new();
             for (name, value) in value.as_object().into_iter().flatten() {
@@ -251,19 +257,30 @@ mod tests {
 
     /// Every member of the document has a place in the table: nothing is lost silently.
     fn unplaced(message: &Message, value: &Value, path: &str, found: &mut Vec<String>) {
-        for (name, value) in value.as_object().into_iter().flatten().filter(|(name, _)| !name.starts_with("x-")) {
+        for (name, value) in
+            value.as_object().into_iter().flatten().filter(|(name, _)| !name.starts_with("x-"))
+        {
             let path = format!("{path}.{name}");
-            let Some((_, _, shape)) = message.fields.iter().find(|(known, ..)| known == name) else {
+            let Some((_, _, shape)) = message.fields.iter().find(|(known, ..)| known == name)
+            else {
                 found.push(path);
                 continue;
             };
             match shape {
                 One(inner) | Inside(_, inner) => unplaced(inner, value, &path, found),
                 Each(_, inner) => {
-                    value.as_array().unwrap().iter().for_each(|item| unplaced(inner, item, &path, found));
+                    value
+                        .as_array()
+                        .unwrap()
+                        .iter()
+                        .for_each(|item| unplaced(inner, item, &path, found));
                 }
                 Entries(_, _, inner) => {
-                    value.as_object().unwrap().values().for_each(|item| unplaced(inner, item, &path, found));
+                    value
+                        .as_object()
+                        .unwrap()
+                        .values()
+                        .for_each(|item| unplaced(inner, item, &path, found));
                 }
                 Parameters => {
                     for item in value.as_array().unwrap() {
@@ -283,7 +300,8 @@ mod tests {
     #[test]
     fn nothing_of_the_document_is_lost() {
         let mut found = Vec::new();
-        let chunks = swagger_json(&[&SwaggerFragment::of_builtin(api_kinds::registry::KINDS)]).chunks();
+        let chunks =
+            swagger_json(&[&SwaggerFragment::of_builtin(api_kinds::registry::KINDS)]).chunks();
         unplaced(&DOCUMENT, &api_json::from_slice(&chunks.concat()).unwrap(), "", &mut found);
         found.sort();
         found.dedup();

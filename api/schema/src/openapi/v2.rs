@@ -28,7 +28,8 @@ impl SwaggerFragment {
     /// Built-in kinds, with the types that custom ones refer to.
     pub fn of_builtin(kinds: &[&Kind]) -> Self {
         let versions = kinds.iter().map(|kind| DiscoveryPath::of_version(kind));
-        let (discovery, mut paths) = (Vec::from_iter(DiscoveryPath::above(kinds).chain(versions)), paths(kinds));
+        let (discovery, mut paths) =
+            (Vec::from_iter(DiscoveryPath::above(kinds).chain(versions)), paths(kinds));
         paths.extend(discovery.iter().map(|path| path.item(Dialect::V2)));
         Self::new(paths, of_kinds(kinds, discovery.iter().map(|path| &*path.schema), Dialect::V2))
     }
@@ -40,13 +41,24 @@ impl SwaggerFragment {
 
     /// These paths and definitions.
     pub fn new(paths: Map, definitions: Map) -> Self {
-        Self { paths: members(&paths.into()), definitions: members(&definitions.into()), protobuf: OnceLock::new() }
+        Self {
+            paths: members(&paths.into()),
+            definitions: members(&definitions.into()),
+            protobuf: OnceLock::new(),
+        }
     }
 
     /// As a whole document in protobuf.
     pub fn protobuf(&self) -> Bytes {
         let encode = || {
-            let json = [&b"{\"paths\":{"[..], &self.paths, b"},\"definitions\":{", &self.definitions, b"}}"].concat();
+            let json = [
+                &b"{\"paths\":{"[..],
+                &self.paths,
+                b"},\"definitions\":{",
+                &self.definitions,
+                b"}}",
+            ]
+            .concat();
             Bytes::copy_from_slice(&proto::encode(&api_json::from_slice(&json).unwrap_or_default()))
         };
         self.protobuf.get_or_init(encode).clone()
@@ -85,7 +97,8 @@ fn paths(kinds: &[&Kind]) -> Map {
             for operation in &operations {
                 item.insert(operation.method().to_owned(), written(operation));
             }
-            let named = placeholders(&path).into_iter().map(|name| parameter(name, "path", "string"));
+            let named =
+                placeholders(&path).into_iter().map(|name| parameter(name, "path", "string"));
             let parameters = named.chain([parameter("pretty", "query", "string")]);
             item.insert("parameters".to_owned(), Value::Array(parameters.collect()));
             paths.insert(path, Value::Object(item));
@@ -106,8 +119,7 @@ fn head() -> Value {
 }
 
 fn parameter(name: &str, place: &str, ty: &str) -> Value {
-    let mut parameter =
-        json!({"name": name, "in": place, "description": description(name), "type": ty, "uniqueItems": true});
+    let mut parameter = json!({"name": name, "in": place, "description": description(name), "type": ty, "uniqueItems": true});
     if place == "path" {
         parameter["required"] = json!(true);
     }
@@ -119,7 +131,9 @@ fn written(operation: &Operation<'_>) -> Value {
     let body = match operation.action {
         Action::Patch => Some("io.k8s.apimachinery.pkg.apis.meta.v1.Patch"),
         Action::Post | Action::Put => operation.schema(),
-        Action::Delete | Action::DeleteCollection => Some("io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions"),
+        Action::Delete | Action::DeleteCollection => {
+            Some("io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions")
+        }
         _ => None,
     };
     if let Some(body) = body {
@@ -127,8 +141,12 @@ fn written(operation: &Operation<'_>) -> Value {
         parameters
             .push(json!({"name": "body", "in": "body", "required": required, "schema": Dialect::V2.reference(body)}));
     }
-    parameters.extend(operation.action.parameters().into_iter().map(|(name, ty)| parameter(name, "query", ty)));
-    let schema = operation.answer().map_or_else(|| json!({"type": "string"}), |schema| Dialect::V2.reference(&schema));
+    parameters.extend(
+        operation.action.parameters().into_iter().map(|(name, ty)| parameter(name, "query", ty)),
+    );
+    let schema = operation
+        .answer()
+        .map_or_else(|| json!({"type": "string"}), |schema| Dialect::V2.reference(&schema));
     json!({
         "tags": [operation.tag()],
         "description": operation.description(),

@@ -26,7 +26,9 @@ pub(super) fn allowed(owner: &Definition, field: &'static Field) -> Option<Value
     });
     let values = match (owner.short_name(), field.name()) {
         // The table lacks the one enum of apiextensions, and has two that Kubernetes does not publish.
-        ("ValidationRule", "reason") => "FieldValueDuplicate|FieldValueForbidden|FieldValueInvalid|FieldValueRequired",
+        ("ValidationRule", "reason") => {
+            "FieldValueDuplicate|FieldValueForbidden|FieldValueInvalid|FieldValueRequired"
+        }
         ("Condition" | "ManagedFieldsEntry", _) => return None,
         (_, name) => BY_FIELD.get(&(owner.name.to_string(), name))?,
     };
@@ -43,7 +45,9 @@ pub(super) fn default(owner: &Definition, field: &Field) -> Option<Value> {
         ("AzureDisk", "readOnly") | ("FileKeySelector", "optional") => json!(false),
         ("DeviceToleration", "operator") => json!("Equal"),
         ("GRPCAction", "service") | ("LocalObjectReference" | "ConfigMap", "name") => json!(""),
-        ("ConfigMapEnvSource" | "ConfigMapKeySelector" | "ConfigMapProjection", "name") => json!(""),
+        ("ConfigMapEnvSource" | "ConfigMapKeySelector" | "ConfigMapProjection", "name") => {
+            json!("")
+        }
         ("SecretEnvSource" | "SecretKeySelector" | "SecretProjection", "name") => json!(""),
         ("ISCSI", "iscsiInterface") => json!("default"),
         ("PodCertificateRequestSpec", "maxExpirationSeconds") => json!(86_400),

@@ -30,13 +30,16 @@ impl Draft {
         match self {
             Self::Closed(Value::Object(map)) => {
                 let ranked = std::mem::take(map).into_iter().enumerate();
-                let fields: BTreeMap<_, _> = ranked.map(|(rank, (name, value))| (name, (rank, value.into()))).collect();
+                let fields: BTreeMap<_, _> =
+                    ranked.map(|(rank, (name, value))| (name, (rank, value.into()))).collect();
                 *self = Self::Object { next_rank: fields.len(), fields };
             }
             Self::Closed(Value::Array(items)) => {
                 let count = items.len() / CHUNK_ITEMS + 1;
                 let mut items = std::mem::take(items).into_iter().map(Self::Closed);
-                *self = Self::List((0..count).map(|_| items.by_ref().take(CHUNK_ITEMS).collect()).collect());
+                *self = Self::List(
+                    (0..count).map(|_| items.by_ref().take(CHUNK_ITEMS).collect()).collect(),
+                );
             }
             Self::Closed(_) => return None,
             Self::Object { .. } | Self::List(_) => {}
@@ -85,10 +88,13 @@ impl Draft {
             (Self::Closed(value), _) => value == other,
             (Self::Object { fields, .. }, Value::Object(others)) => {
                 fields.len() == others.len()
-                    && others.iter().all(|(name, other)| fields.get(name).is_some_and(|(_, own)| own.equals(other)))
+                    && others.iter().all(|(name, other)| {
+                        fields.get(name).is_some_and(|(_, own)| own.equals(other))
+                    })
             }
             (Self::List(chunks), Value::Array(others)) => {
-                length(chunks) == others.len() && chunks.iter().flatten().zip(others).all(|(a, b)| a.equals(b))
+                length(chunks) == others.len()
+                    && chunks.iter().flatten().zip(others).all(|(a, b)| a.equals(b))
             }
             _ => false,
         }
@@ -100,9 +106,16 @@ impl Draft {
             Self::Object { fields, .. } => {
                 let mut ranked: Vec<_> = fields.iter().collect();
                 ranked.sort_unstable_by_key(|(_, (rank, _))| *rank);
-                Value::Object(ranked.into_iter().map(|(name, (_, child))| (name.clone(), child.to_value())).collect())
+                Value::Object(
+                    ranked
+                        .into_iter()
+                        .map(|(name, (_, child))| (name.clone(), child.to_value()))
+                        .collect(),
+                )
             }
-            Self::List(chunks) => Value::Array(chunks.iter().flatten().map(Self::to_value).collect()),
+            Self::List(chunks) => {
+                Value::Array(chunks.iter().flatten().map(Self::to_value).collect())
+            }
         }
     }
 }
@@ -112,9 +125,15 @@ fn length(chunks: &[Vec<Draft>]) -> usize {
 }
 
 /// The chunk of an index, and the place in it. `beyond` is 1 where the place behind the last item counts too.
-fn locate<'a>(chunks: &'a mut [Vec<Draft>], key: &str, beyond: usize) -> Option<(&'a mut Vec<Draft>, usize)> {
+fn locate<'a>(
+    chunks: &'a mut [Vec<Draft>],
+    key: &str,
+    beyond: usize,
+) -> Option<(&'a mut Vec<Draft>, usize)> {
     let signed: isize = key.parse().ok()?;
-    let mut index = usize::try_from(signed).ok().or_else(|| (length(chunks) + beyond).checked_add_signed(signed))?;
+    let mut index = usize::try_from(signed)
+        .ok()
+        .or_else(|| (length(chunks) + beyond).checked_add_signed(signed))?;
     for chunk in chunks {
         if index < chunk.len() + beyond {
             return Some((chunk, index));

@@ -47,10 +47,12 @@ pub fn apply(target: &mut Value, patch: &Value) -> Result<(), PatchError> {
 pub fn operations(patch: &Value) -> Result<&[Value], PatchError> {
     match patch {
         Value::Null => Ok(&[]),
-        Value::Array(all) => match all.iter().find(|operation| !operation.is_object() && !operation.is_null()) {
-            Some(other) => Err(malformed(other, "value of type handlers.jsonPatchOp")),
-            None => Ok(all),
-        },
+        Value::Array(all) => {
+            match all.iter().find(|operation| !operation.is_object() && !operation.is_null()) {
+                Some(other) => Err(malformed(other, "value of type handlers.jsonPatchOp")),
+                None => Ok(all),
+            }
+        }
         other => Err(malformed(other, "value of type []handlers.jsonPatchOp")),
     }
 }
@@ -62,11 +64,16 @@ pub fn operations(patch: &Value) -> Result<&[Value], PatchError> {
 pub fn unknown_fields(patch: &Value) -> Result<Vec<String>, PatchError> {
     let mut unknown = Vec::new();
     for (index, operation) in operations(patch)?.iter().enumerate() {
-        for (name, value) in operation.as_object().into_iter().flatten().filter(|(name, _)| *name != "value") {
+        for (name, value) in
+            operation.as_object().into_iter().flatten().filter(|(name, _)| *name != "value")
+        {
             if !TEXT_FIELDS.contains(&name.as_str()) {
                 unknown.push(format!("[{index}].{name}"));
             } else if !value.is_string() && !value.is_null() {
-                return Err(malformed(value, &format!("struct field jsonPatchOp.{name} of type string")));
+                return Err(malformed(
+                    value,
+                    &format!("struct field jsonPatchOp.{name} of type string"),
+                ));
             }
         }
     }
@@ -74,7 +81,10 @@ pub fn unknown_fields(patch: &Value) -> Result<Vec<String>, PatchError> {
 }
 
 fn malformed(found: &Value, wanted: &str) -> PatchError {
-    PatchError::Malformed(format!("error decoding patch: json: cannot unmarshal {} into Go {wanted}", kind_of(found)))
+    PatchError::Malformed(format!(
+        "error decoding patch: json: cannot unmarshal {} into Go {wanted}",
+        kind_of(found)
+    ))
 }
 
 struct Patcher {
@@ -86,7 +96,8 @@ impl Patcher {
     fn run(&mut self, operation: &Value) -> Result<(), PatchError> {
         let (op, value) = (operation["op"].as_str().unwrap_or("unknown"), &operation["value"]);
         let pointer = |field: &str| {
-            let lacking = || PatchError::DoesNotApply(format!("{op} operation is missing the {field} field"));
+            let lacking =
+                || PatchError::DoesNotApply(format!("{op} operation is missing the {field} field"));
             operation[field].as_str().map(|path| Pointer { op, path }).ok_or_else(lacking)
         };
         match op {
@@ -130,7 +141,11 @@ impl Patcher {
         let place = match value {
             _ if !at.path.is_empty() => self.find(at)?,
             Value::Object(_) | Value::Array(_) => Some(&mut self.root),
-            _ => return Err(PatchError::DoesNotApply("replace operation value must be object or array".to_owned())),
+            _ => {
+                return Err(PatchError::DoesNotApply(
+                    "replace operation value must be object or array".to_owned(),
+                ));
+            }
         };
         let Some(place) = place else { return self.insert(at, value.clone().into()) };
         *place = value.clone().into();
@@ -153,7 +168,11 @@ impl Patcher {
     /// A move to a deeper place counts as a copy, for its depth is found by reading all of it.
     fn relocate(&mut self, from: Pointer<'_>, to: Pointer<'_>) -> Result<(), PatchError> {
         let moved = self.remove(from)?;
-        if to.depth() > from.depth() { self.add_copy(to, moved.to_value()) } else { self.insert(to, moved) }
+        if to.depth() > from.depth() {
+            self.add_copy(to, moved.to_value())
+        } else {
+            self.insert(to, moved)
+        }
     }
 
     fn add_copy(&mut self, at: Pointer<'_>, value: Value) -> Result<(), PatchError> {
@@ -183,7 +202,8 @@ impl Pointer<'_> {
         let unescaped = |step: &str| step.replace("~1", "/").replace("~0", "~");
         let found = self.path.rsplit_once('/').and_then(|(way, last)| {
             let mut steps = way.split('/').skip(1);
-            let parent = steps.try_fold(root.open()?, |at, step| at.child(&unescaped(step))?.open())?;
+            let parent =
+                steps.try_fold(root.open()?, |at, step| at.child(&unescaped(step))?.open())?;
             Some((parent, unescaped(last)))
         });
         found.ok_or_else(|| self.missing("path"))
@@ -235,7 +255,8 @@ mod tests {
         let mut lines = include_str!("../../tests/recorded/json_patch.jsonl").lines();
         let original: Value = api_json::from_str(lines.next().unwrap()).unwrap();
         for line in lines {
-            let (case, mut target): (Value, _) = (api_json::from_str(line).unwrap(), original.clone());
+            let (case, mut target): (Value, _) =
+                (api_json::from_str(line).unwrap(), original.clone());
             let outcome = match apply(&mut target, &case[0]) {
                 Ok(()) => target,
                 Err(PatchError::TestFailed(_)) => json!("test failed"),
@@ -262,7 +283,8 @@ mod tests {
         let target = || json!({"a": ["x".repeat(100)]});
         let doubling = vec![json!({"op": "copy", "from": "/a", "path": "/a/-"}); 40];
         assert!(refusal(target(), doubling).ends_with("exceeding the limit 3145728"));
-        let nesting = (1..200).map(|depth| json!({"op": "add", "path": "/a".repeat(depth), "value": {}}));
+        let nesting =
+            (1..200).map(|depth| json!({"op": "add", "path": "/a".repeat(depth), "value": {}}));
         assert_eq!(refusal(target(), nesting), "exceeded max depth");
         let wrap = [
             json!({"op": "add", "path": "/b", "value": {}}),
@@ -271,7 +293,10 @@ mod tests {
         ];
         assert_eq!(refusal(target(), wrap.into_iter().cycle().take(600)), "exceeded max depth");
         assert_eq!(
-            refusal(target(), vec![json!({"op": "add", "path": "/a", "value": 1}); OPERATIONS_MAX + 1]),
+            refusal(
+                target(),
+                vec![json!({"op": "add", "path": "/a", "value": 1}); OPERATIONS_MAX + 1]
+            ),
             "The allowed maximum operations in a JSON patch is 10000, got 10001"
         );
     }
@@ -284,7 +309,8 @@ mod tests {
             let (from, to) = (if step < 1500 { 0 } else { step * 7 % 3000 }, step * 13 % 3000);
             let moved = expected.remove(from);
             expected.insert(to, moved);
-            operations.push(json!({"op": "move", "from": format!("/{from}"), "path": format!("/{to}")}));
+            operations
+                .push(json!({"op": "move", "from": format!("/{from}"), "path": format!("/{to}")}));
         }
         apply(&mut target, &operations.into()).unwrap();
         assert_eq!(target, Value::from(expected));
@@ -300,7 +326,10 @@ mod tests {
 
     #[test]
     fn field_validation_sees_misspelt_and_mistyped_fields() {
-        assert_eq!(unknown_fields(&json!([null, {"op": "add", "vaule": 1}])).unwrap(), ["[1].vaule"]);
+        assert_eq!(
+            unknown_fields(&json!([null, {"op": "add", "vaule": 1}])).unwrap(),
+            ["[1].vaule"]
+        );
         for patch in [json!([{"path": 1}]), json!(["add"]), json!({})] {
             assert!(matches!(unknown_fields(&patch), Err(PatchError::Malformed(_))), "{patch}");
         }

@@ -24,7 +24,12 @@ pub(super) fn places(items: &[Value], merge_key: Option<&str>) -> BTreeMap<Strin
 }
 
 /// Orders `merged` by `wanted` (the order of the client) and `before` (the server's list until now).
-pub(super) fn normalize(merged: Vec<Value>, wanted: &[Value], before: &[Value], merge_key: Option<&str>) -> Vec<Value> {
+pub(super) fn normalize(
+    merged: Vec<Value>,
+    wanted: &[Value],
+    before: &[Value],
+    merge_key: Option<&str>,
+) -> Vec<Value> {
     let (wanted, before) = (places(wanted, merge_key), places(before, merge_key));
     let (mut named, mut own) = (Vec::new(), Vec::new());
     for item in merged {
@@ -42,7 +47,9 @@ pub(super) fn normalize(merged: Vec<Value>, wanted: &[Value], before: &[Value], 
     let mut own = own.into_iter().peekable();
     for (_, bound, item) in named {
         // The server's own item goes first only when both were there and it stood in front.
-        while let Some((_, first)) = own.next_if(|(was_at, _)| bound.is_some_and(|bound| *was_at < bound)) {
+        while let Some((_, first)) =
+            own.next_if(|(was_at, _)| bound.is_some_and(|bound| *was_at < bound))
+        {
             ordered.push(first);
         }
         ordered.push(item);
@@ -57,7 +64,8 @@ mod tests {
 
     #[test]
     fn merged_lists_are_in_the_clients_order() {
-        let list = |text: &str| text.chars().map(|c| Value::from(c.to_string())).collect::<Vec<_>>();
+        let list =
+            |text: &str| text.chars().map(|c| Value::from(c.to_string())).collect::<Vec<_>>();
         let check = |merged: &str, wanted: &str, before: &str, expected: &str| {
             assert_eq!(
                 normalize(list(merged), &list(wanted), &list(before), None),

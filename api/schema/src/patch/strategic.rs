@@ -36,7 +36,11 @@ pub fn apply(schema: Schema<'_>, target: &mut Value, patch: &Value) -> Result<()
             "json: cannot unmarshal {found} into Go value of type map[string]interface {{}}"
         )));
     };
-    Merge { definitions: schema.definitions(), visits: Cell::new(0) }.map(Some(schema.root), fields, changes.clone())
+    Merge { definitions: schema.definitions(), visits: Cell::new(0) }.map(
+        Some(schema.root),
+        fields,
+        changes.clone(),
+    )
 }
 
 struct Merge<'a> {
@@ -48,13 +52,20 @@ impl<'a> Merge<'a> {
     fn visit(&self, count: usize) -> Result<(), PatchError> {
         self.visits.set(self.visits.get() + count);
         if self.visits.get() > VISITS_MAX {
-            return Err(PatchError::Malformed("the patch changes the same long lists too many times".to_owned()));
+            return Err(PatchError::Malformed(
+                "the patch changes the same long lists too many times".to_owned(),
+            ));
         }
         Ok(())
     }
 
     /// Merges into a struct, or into a map when there is no definition.
-    fn map(&self, definition: Option<&'a Definition>, target: &mut Map, mut patch: Map) -> Result<(), PatchError> {
+    fn map(
+        &self,
+        definition: Option<&'a Definition>,
+        target: &mut Map,
+        mut patch: Map,
+    ) -> Result<(), PatchError> {
         if let Some(directive) = patch.remove(DIRECTIVE) {
             match directive.as_str() {
                 Some("replace") => {
@@ -85,16 +96,26 @@ impl<'a> Merge<'a> {
     }
 
     /// Merges the lists that come with an order, and puts them into it.
-    fn orders(&self, definition: Option<&'a Definition>, target: &mut Map, patch: &mut Map) -> Result<(), PatchError> {
-        let directives: Vec<_> = patch.keys().filter(|name| name.starts_with(ORDER)).cloned().collect();
+    fn orders(
+        &self,
+        definition: Option<&'a Definition>,
+        target: &mut Map,
+        patch: &mut Map,
+    ) -> Result<(), PatchError> {
+        let directives: Vec<_> =
+            patch.keys().filter(|name| name.starts_with(ORDER)).cloned().collect();
         for directive in directives {
             let Some(Value::Array(order)) = patch.remove(&directive) else {
-                return Err(PatchError::Malformed("invalid patch format of setElementOrder list".to_owned()));
+                return Err(PatchError::Malformed(
+                    "invalid patch format of setElementOrder list".to_owned(),
+                ));
             };
             let name = &directive[ORDER.len()..];
             let field = definition.and_then(|d| d.field(name)).ok_or_else(|| {
                 let owner = definition.map_or("map", Definition::short_name);
-                PatchError::Failed(format!("unable to find api field in struct {owner} for the json field {name:?}"))
+                PatchError::Failed(format!(
+                    "unable to find api field in struct {owner} for the json field {name:?}"
+                ))
             })?;
             let changes = match patch.remove(name) {
                 Some(Value::Array(changes)) => Some(changes),
@@ -135,7 +156,9 @@ impl<'a> Merge<'a> {
     ) -> Result<(), PatchError> {
         let field = definition.and_then(|d| d.field(&name));
         match (target.get_mut(&name), change) {
-            (Some(Value::Object(existing)), Value::Object(changes)) if !field.is_some_and(|f| f.replace) => {
+            (Some(Value::Object(existing)), Value::Object(changes))
+                if !field.is_some_and(|f| f.replace) =>
+            {
                 let below = field.and_then(|field| self.structure(&field.ty));
                 self.map(below, existing, changes)
             }
@@ -151,7 +174,11 @@ impl<'a> Merge<'a> {
                 *existing = plain(change);
                 Ok(())
             }
-            (None, Value::Object(changes)) if changes.get(DIRECTIVE).is_some_and(|d| d == "delete") => Ok(()),
+            (None, Value::Object(changes))
+                if changes.get(DIRECTIVE).is_some_and(|d| d == "delete") =>
+            {
+                Ok(())
+            }
             (None, change) => {
                 target.insert(name, plain(change));
                 Ok(())
@@ -167,7 +194,12 @@ impl<'a> Merge<'a> {
     }
 
     /// Merges a list that the schema says to merge.
-    fn list(&self, field: &'a Field, before: Vec<Value>, changes: Vec<Value>) -> Result<Vec<Value>, PatchError> {
+    fn list(
+        &self,
+        field: &'a Field,
+        before: Vec<Value>,
+        changes: Vec<Value>,
+    ) -> Result<Vec<Value>, PatchError> {
         self.visit(before.len())?;
         let Some(key) = field.merge_key.as_deref() else {
             return Ok(merge_primitives(before, changes));
@@ -184,7 +216,9 @@ impl<'a> Merge<'a> {
                 None => named.push(fields),
                 Some(directive) => match directive.as_str() {
                     Some("replace") => replace = true,
-                    Some("delete") => _ = gone.insert(identity(&keyed(Value::Object(fields), key)?, Some(key))),
+                    Some("delete") => {
+                        _ = gone.insert(identity(&keyed(Value::Object(fields), key)?, Some(key)))
+                    }
                     Some("merge") => named.push(fields),
                     _ => return Err(unknown_directive(directive, fields)),
                 },
@@ -198,10 +232,13 @@ impl<'a> Merge<'a> {
         let (mut places, mut order) = (places(&items, Some(key)), Vec::with_capacity(named.len()));
         for fields in named {
             let change = keyed(Value::Object(fields), key)?;
-            order.push(Value::Object([(key.to_owned(), change[key].clone())].into_iter().collect()));
+            order
+                .push(Value::Object([(key.to_owned(), change[key].clone())].into_iter().collect()));
             let place = *places.entry(identity(&change, Some(key))).or_insert(items.len());
             match (items.get_mut(place), change) {
-                (Some(Value::Object(existing)), Value::Object(fields)) => self.map(inner, existing, fields)?,
+                (Some(Value::Object(existing)), Value::Object(fields)) => {
+                    self.map(inner, existing, fields)?
+                }
                 (_, change) => items.push(plain(change)),
             }
         }
@@ -217,7 +254,10 @@ fn retain_keys(target: &mut Map, patch: &mut Map) -> Result<(), PatchError> {
     let keys: BTreeSet<&str> = keys.iter().filter_map(Value::as_str).collect();
     let retained = |name: &str| keys.contains(name);
     let stray = patch.iter().any(|(name, change)| {
-        !change.is_null() && !name.starts_with(DELETE_FROM) && !name.starts_with(ORDER) && !retained(name)
+        !change.is_null()
+            && !name.starts_with(DELETE_FROM)
+            && !name.starts_with(ORDER)
+            && !retained(name)
     });
     if stray {
         return Err(malformed());
@@ -239,7 +279,12 @@ fn delete_primitives(list: Option<&mut Value>, gone: &Value) -> Result<(), Patch
 
 fn merge_primitives(before: Vec<Value>, changes: Vec<Value>) -> Vec<Value> {
     let mut seen = BTreeSet::new();
-    let merged = before.iter().chain(&changes).filter(|item| seen.insert(identity(item, None))).cloned().collect();
+    let merged = before
+        .iter()
+        .chain(&changes)
+        .filter(|item| seen.insert(identity(item, None)))
+        .cloned()
+        .collect();
     normalize(merged, &changes, &before, None)
 }
 
@@ -262,13 +307,19 @@ fn keyed(change: Value, key: &str) -> Result<Value, PatchError> {
     if change.get(key).is_some() {
         return Ok(change);
     }
-    Err(PatchError::Failed(format!("map: {} does not contain declared merge key: {key}", text_of(&change))))
+    Err(PatchError::Failed(format!(
+        "map: {} does not contain declared merge key: {key}",
+        text_of(&change)
+    )))
 }
 
 fn unknown_directive(directive: Value, mut patch: Map) -> PatchError {
     let shown = text_of(&directive);
     patch.insert(DIRECTIVE.to_owned(), directive);
-    PatchError::Failed(format!("unknown patch type: {shown} in map: {}", text_of(&Value::Object(patch))))
+    PatchError::Failed(format!(
+        "unknown patch type: {shown} in map: {}",
+        text_of(&Value::Object(patch))
+    ))
 }
 
 fn not_a_list(value: &Value) -> PatchError {
@@ -294,7 +345,10 @@ fn plain_items(items: Vec<Value>) -> Vec<Value> {
 
 fn plain_map(map: Map) -> Map {
     let is_directive = |name: &str| {
-        name == DIRECTIVE || name == RETAIN_KEYS || name.starts_with(DELETE_FROM) || name.starts_with(ORDER)
+        name == DIRECTIVE
+            || name == RETAIN_KEYS
+            || name.starts_with(DELETE_FROM)
+            || name.starts_with(ORDER)
     };
     map.into_iter()
         .filter(|(name, value)| !is_directive(name) && !value.is_null())
@@ -310,7 +364,11 @@ mod tests {
 
     fn patched(original: Value, patch: Value) -> Result<Value, PatchError> {
         let mut target = json!({"spec": original});
-        apply(Schema::named("io.k8s.api.core.v1.Pod").unwrap(), &mut target, &json!({"spec": patch}))?;
+        apply(
+            Schema::named("io.k8s.api.core.v1.Pod").unwrap(),
+            &mut target,
+            &json!({"spec": patch}),
+        )?;
         Ok(target["spec"].take())
     }
 
@@ -439,7 +497,10 @@ mod tests {
             assert_eq!(target["metadata"], expected);
         };
         check(json!({"finalizers": ["c", "d"]}), json!({"finalizers": ["a", "b", "c", "d"]}));
-        check(json!({"$deleteFromPrimitiveList/finalizers": ["b"]}), json!({"finalizers": ["a", "c"]}));
+        check(
+            json!({"$deleteFromPrimitiveList/finalizers": ["b"]}),
+            json!({"finalizers": ["a", "c"]}),
+        );
         check(
             json!({"$deleteFromPrimitiveList/finalizers": ["a"], "$setElementOrder/finalizers": ["c", "b", "e"], "finalizers": ["e"]}),
             json!({"finalizers": ["c", "b", "e"]}),
@@ -453,15 +514,31 @@ mod tests {
             json!({"containers": [{"image": "x"}]}),
             "map: map[image:x] does not contain declared merge key: name",
         );
-        refused(json!({}), json!({"$patch": "burn"}), "unknown patch type: burn in map: map[$patch:burn]");
-        refused(json!({}), json!({"$retainKeys": ["a"], "hostname": "h"}), "invalid patch format of retainKeys");
+        refused(
+            json!({}),
+            json!({"$patch": "burn"}),
+            "unknown patch type: burn in map: map[$patch:burn]",
+        );
+        refused(
+            json!({}),
+            json!({"$retainKeys": ["a"], "hostname": "h"}),
+            "invalid patch format of retainKeys",
+        );
         refused(
             json!({}),
             json!({"$setElementOrder/nothing": []}),
             "unable to find api field in struct PodSpec for the json field \"nothing\"",
         );
-        refused(json!({}), json!({"$setElementOrder/containers": {}}), "invalid patch format of setElementOrder list");
-        refused(json!({}), json!({"$deleteFromPrimitiveList/x": 1}), "invalid patch format of primitive list");
+        refused(
+            json!({}),
+            json!({"$setElementOrder/containers": {}}),
+            "invalid patch format of setElementOrder list",
+        );
+        refused(
+            json!({}),
+            json!({"$deleteFromPrimitiveList/x": 1}),
+            "invalid patch format of primitive list",
+        );
         assert!(patched(
             json!({}),
             json!({"$setElementOrder/containers": [{"name": "a"}, {"name": "b"}], "containers": [{"name": "b"}, {"name": "a"}]})

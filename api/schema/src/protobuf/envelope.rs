@@ -51,7 +51,8 @@ pub fn envelope(api_version: &str, kind: &str, length: usize) -> Vec<u8> {
     let mut type_meta = Vec::with_capacity(api_version.len() + kind.len() + 4);
     put_bytes(&mut type_meta, 1, api_version.as_bytes());
     put_bytes(&mut type_meta, 2, kind.as_bytes());
-    let mut out = Vec::with_capacity(MAGIC.len() + type_meta.len() + varint_len(length as u64) + 4 + length);
+    let mut out =
+        Vec::with_capacity(MAGIC.len() + type_meta.len() + varint_len(length as u64) + 4 + length);
     out.extend_from_slice(&MAGIC);
     put_bytes(&mut out, 1, &type_meta);
     out.push(2 << 3 | 2);

@@ -58,7 +58,13 @@ struct Reader {
 
 impl Reader {
     /// Adds a message's fields to an object.
-    fn message(&self, index: usize, bytes: &[u8], into: &mut Map, depth: usize) -> Result<(), ReadError> {
+    fn message(
+        &self,
+        index: usize,
+        bytes: &[u8],
+        into: &mut Map,
+        depth: usize,
+    ) -> Result<(), ReadError> {
         if depth > DEPTH_MAX {
             return Err(ReadError::Depth);
         }
@@ -69,7 +75,9 @@ impl Reader {
         let mut pieces = Pieces::of(bytes);
         while let Some((number, piece)) = pieces.next()? {
             // Fields of a later version are skipped, as Go's decoder does.
-            let Ok(place) = slots.binary_search_by_key(&number, |slot| slot.number) else { continue };
+            let Ok(place) = slots.binary_search_by_key(&number, |slot| slot.number) else {
+                continue;
+            };
             self.field(&slots[place], piece, into, depth)?;
         }
         for slot in slots.iter().filter(|slot| slot.shown_empty && !slot.pointer) {
@@ -82,7 +90,13 @@ impl Reader {
         Ok(())
     }
 
-    fn field(&self, slot: &Slot, piece: Piece<'_>, into: &mut Map, depth: usize) -> Result<(), ReadError> {
+    fn field(
+        &self,
+        slot: &Slot,
+        piece: Piece<'_>,
+        into: &mut Map,
+        depth: usize,
+    ) -> Result<(), ReadError> {
         if let Some(index) = slot.inline {
             let Piece::Bytes(bytes) = piece else { return Err(ReadError::Layout) };
             return self.message(index, bytes, into, depth + 1);
@@ -102,7 +116,9 @@ impl Reader {
             }
             ty => {
                 let value = self.value(ty, piece, depth)?;
-                let hidden = !slot.pointer && !slot.shown_empty && empty(ty).is_some_and(|empty| empty == value);
+                let hidden = !slot.pointer
+                    && !slot.shown_empty
+                    && empty(ty).is_some_and(|empty| empty == value);
                 if !hidden && !value.is_null() {
                     into.insert(&*slot.name, value);
                 }
@@ -112,7 +128,13 @@ impl Reader {
     }
 
     /// An item of a list, or many of them where they are packed.
-    fn items(&self, item: &Type, piece: Piece<'_>, items: &mut Vec<Value>, depth: usize) -> Result<(), ReadError> {
+    fn items(
+        &self,
+        item: &Type,
+        piece: Piece<'_>,
+        items: &mut Vec<Value>,
+        depth: usize,
+    ) -> Result<(), ReadError> {
         let packable = matches!(item, Type::Boolean | Type::Int32 | Type::Int64);
         if let (true, Piece::Bytes(bytes)) = (packable, piece) {
             let mut pieces = Pieces::of(bytes);
@@ -126,11 +148,19 @@ impl Reader {
     }
 
     /// A message of two fields, of which JSON shows one. The struct is at 1, or at 2 beside a boolean.
-    fn either(&self, index: usize, other: &Type, bytes: &[u8], depth: usize) -> Result<Value, ReadError> {
+    fn either(
+        &self,
+        index: usize,
+        other: &Type,
+        bytes: &[u8],
+        depth: usize,
+    ) -> Result<Value, ReadError> {
         if let Some(piece) = field(bytes, if *other == Type::Boolean { 2 } else { 1 })? {
             return self.value(&Type::Struct(index), piece, depth);
         }
-        let Type::List(item) = other else { return scalar::read(other, field(bytes, 1)?.unwrap_or(Piece::Varint(0))) };
+        let Type::List(item) = other else {
+            return scalar::read(other, field(bytes, 1)?.unwrap_or(Piece::Varint(0)));
+        };
         let (mut items, mut pieces) = (Vec::new(), Pieces::of(bytes));
         while let Some((2, piece)) = pieces.next()? {
             self.items(item, piece, &mut items, depth)?;
@@ -139,7 +169,12 @@ impl Reader {
     }
 
     /// An entry of a map.
-    fn entry(&self, inner: &Type, piece: Piece<'_>, depth: usize) -> Result<(String, Value), ReadError> {
+    fn entry(
+        &self,
+        inner: &Type,
+        piece: Piece<'_>,
+        depth: usize,
+    ) -> Result<(String, Value), ReadError> {
         let Piece::Bytes(bytes) = piece else { return Err(ReadError::Layout) };
         let mut key = String::new();
         let mut value = None;
@@ -179,9 +214,13 @@ impl Reader {
                 }
                 Ok(items.into())
             }
-            (Type::Either(index, other), Piece::Bytes(bytes)) => self.either(*index, other, bytes, depth),
+            (Type::Either(index, other), Piece::Bytes(bytes)) => {
+                self.either(*index, other, bytes, depth)
+            }
             (Type::Any, Piece::Bytes(bytes)) => embedded(self, bytes, depth),
-            (Type::Struct(_) | Type::List(_) | Type::Map(_) | Type::Any, _) => Err(ReadError::Layout),
+            (Type::Struct(_) | Type::List(_) | Type::Map(_) | Type::Any, _) => {
+                Err(ReadError::Layout)
+            }
             (ty, piece) => scalar::read(ty, piece),
         }
     }
@@ -192,7 +231,8 @@ fn embedded(reader: &Reader, bytes: &[u8], depth: usize) -> Result<Value, ReadEr
     match field(bytes, 1)? {
         Some(Piece::Bytes(raw)) if is_enveloped(raw) => enveloped(reader, raw, None, depth + 1),
         Some(Piece::Bytes(raw)) if !raw.is_empty() => {
-            let (value, containers) = parse::embedded_json(raw, reader.objects.get()).map_err(ReadError::Json)?;
+            let (value, containers) =
+                parse::embedded_json(raw, reader.objects.get()).map_err(ReadError::Json)?;
             reader.objects.set(containers);
             Ok(value)
         }

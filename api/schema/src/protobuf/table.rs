@@ -77,7 +77,11 @@ impl Messages {
         let mut kinds = BTreeMap::new();
         for (index, definition) in definitions.all().iter().enumerate() {
             for (group, version, kind) in &definition.kinds {
-                let api_version = if group.is_empty() { version.to_string() } else { format!("{group}/{version}") };
+                let api_version = if group.is_empty() {
+                    version.to_string()
+                } else {
+                    format!("{group}/{version}")
+                };
                 kinds.insert((api_version, kind.clone()), index);
             }
         }
@@ -140,7 +144,8 @@ mod tests {
             }
             let definition = definitions.at(index);
             for field in definition.fields() {
-                let is_type_meta = matches!(field.name(), "kind" | "apiVersion") && !definition.kinds.is_empty();
+                let is_type_meta =
+                    matches!(field.name(), "kind" | "apiVersion") && !definition.kinds.is_empty();
                 let numbered = find(messages, index, field.name());
                 assert!(numbered || is_type_meta, "{} {}", definition.name, field.name());
                 let mut ty = &field.ty;

@@ -126,7 +126,9 @@ fn put(messages: &Messages, number: u32, ty: &Type, value: &Value, out: &mut Vec
             }
             put_bytes(out, number, &inner);
         }
-        (Type::Either(index, other), _) => put_bytes(out, number, &either(messages, *index, other, value)),
+        (Type::Either(index, other), _) => {
+            put_bytes(out, number, &either(messages, *index, other, value))
+        }
         (Type::Struct(_) | Type::List(_) | Type::Map(_), _) => {}
         (ty, value) => scalar::write(out, number, ty, value),
     }
@@ -137,7 +139,11 @@ fn either(messages: &Messages, index: usize, other: &Type, value: &Value) -> Vec
     let mut out = Vec::new();
     if let Type::List(item) = other {
         put(messages, 1, &Type::Struct(index), value, &mut out);
-        value.as_array().into_iter().flatten().for_each(|value| put(messages, 2, item, value, &mut out));
+        value
+            .as_array()
+            .into_iter()
+            .flatten()
+            .for_each(|value| put(messages, 2, item, value, &mut out));
     } else {
         put(messages, 1, other, &value.as_bool().unwrap_or(true).into(), &mut out);
         put(messages, 2, &Type::Struct(index), value, &mut out);

@@ -26,7 +26,9 @@ mod tests {
 
     #[test]
     fn what_go_decodes_is_valid() {
-        let check = |text: &str, expected: Option<usize>| assert_eq!(invalid_at(text), expected, "{text:?}");
+        let check = |text: &str, expected: Option<usize>| {
+            assert_eq!(invalid_at(text), expected, "{text:?}")
+        };
         check("", None);
         check("YQ==", None);
         check("YWI=", None);

@@ -70,11 +70,20 @@ struct Scanner<'a> {
 
 impl Scanner<'_> {
     fn fail(&self, element: &str) -> String {
-        format!("parsing time {:?} as {:?}: cannot parse {:?} as {element:?}", self.text, self.layout, self.rest)
+        format!(
+            "parsing time {:?} as {:?}: cannot parse {:?} as {element:?}",
+            self.text, self.layout, self.rest
+        )
     }
 
-    fn digits(&mut self, count: usize, element: &str, range: Option<(u32, u32, &str)>) -> Result<(), String> {
-        let Some(digits) = self.rest.get(..count).filter(|d| d.bytes().all(|b| b.is_ascii_digit())) else {
+    fn digits(
+        &mut self,
+        count: usize,
+        element: &str,
+        range: Option<(u32, u32, &str)>,
+    ) -> Result<(), String> {
+        let Some(digits) = self.rest.get(..count).filter(|d| d.bytes().all(|b| b.is_ascii_digit()))
+        else {
             return Err(self.fail(element));
         };
         if let Some((min, max, what)) = range {
@@ -129,7 +138,8 @@ mod tests {
     #[test]
     fn times_are_read_and_written_as_go_does() {
         let check = |text: &str, precision, expected: Result<&str, &str>| {
-            let result = canonical(text, precision).map(|written| written.unwrap_or_else(|| text.to_owned()));
+            let result = canonical(text, precision)
+                .map(|written| written.unwrap_or_else(|| text.to_owned()));
             assert_eq!(result, expected.map(str::to_owned).map_err(str::to_owned), "{text}");
         };
         let (seconds, micros) = (Precision::Seconds, Precision::Micros);
@@ -140,10 +150,20 @@ mod tests {
         check(
             "yesterday",
             seconds,
-            Err("parsing time \"yesterday\" as \"2006-01-02T15:04:05Z07:00\": cannot parse \"yesterday\" as \"2006\""),
+            Err(
+                "parsing time \"yesterday\" as \"2006-01-02T15:04:05Z07:00\": cannot parse \"yesterday\" as \"2006\"",
+            ),
         );
-        check("2024-13-01T00:00:00Z", seconds, Err("parsing time \"2024-13-01T00:00:00Z\": month out of range"));
-        check("2023-02-29T00:00:00Z", seconds, Err("parsing time \"2023-02-29T00:00:00Z\": day out of range"));
+        check(
+            "2024-13-01T00:00:00Z",
+            seconds,
+            Err("parsing time \"2024-13-01T00:00:00Z\": month out of range"),
+        );
+        check(
+            "2023-02-29T00:00:00Z",
+            seconds,
+            Err("parsing time \"2023-02-29T00:00:00Z\": day out of range"),
+        );
         check(
             "2024-01-01T00:00:00Z",
             micros,
@@ -151,11 +171,17 @@ mod tests {
                 "parsing time \"2024-01-01T00:00:00Z\" as \"2006-01-02T15:04:05.000000Z07:00\": cannot parse \"Z\" as \".000000\"",
             ),
         );
-        check("2024-01-01T00:00:00Zx", seconds, Err("parsing time \"2024-01-01T00:00:00Zx\": extra text: \"x\""));
+        check(
+            "2024-01-01T00:00:00Zx",
+            seconds,
+            Err("parsing time \"2024-01-01T00:00:00Zx\": extra text: \"x\""),
+        );
         check(
             "2024-01-01",
             seconds,
-            Err("parsing time \"2024-01-01\" as \"2006-01-02T15:04:05Z07:00\": cannot parse \"\" as \"T\""),
+            Err(
+                "parsing time \"2024-01-01\" as \"2006-01-02T15:04:05Z07:00\": cannot parse \"\" as \"T\"",
+            ),
         );
     }
 }

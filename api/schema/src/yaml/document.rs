@@ -50,14 +50,16 @@ pub(super) enum ScalarTag {
 
 impl ScalarTag {
     fn of(tag: &Tag) -> Self {
-        tag.suffix_in_namespace("tag:yaml.org,2002:").map_or(Self::Other, |known| Self::Known(known.into_owned()))
+        tag.suffix_in_namespace("tag:yaml.org,2002:")
+            .map_or(Self::Other, |known| Self::Known(known.into_owned()))
     }
 }
 
 impl Scalar<'_> {
     /// Whether it is the `<<` that takes in the fields of another mapping.
     pub(super) fn is_merge(&self) -> bool {
-        let is_tagged = self.tag.as_ref().is_some_and(|tag| *tag == ScalarTag::Known("merge".to_owned()));
+        let is_tagged =
+            self.tag.as_ref().is_some_and(|tag| *tag == ScalarTag::Known("merge".to_owned()));
         self.text == "<<" && (is_tagged || self.is_plain && self.tag.is_none())
     }
 }
@@ -104,12 +106,15 @@ impl<'text> Document<'text> {
                 _ => continue,
             };
             let node = document.nodes.len();
-            containers += usize::from(matches!(content, Content::Sequence(_) | Content::Mapping(_)));
+            containers +=
+                usize::from(matches!(content, Content::Sequence(_) | Content::Mapping(_)));
             if containers > CONTAINERS_MAX {
                 return Err(format!("line {line}: {TOO_MANY_CONTAINERS}"));
             }
             if node >= NODES_MAX {
-                return Err(format!("line {line}: exceeded the limit of {NODES_MAX} keys and values"));
+                return Err(format!(
+                    "line {line}: exceeded the limit of {NODES_MAX} keys and values"
+                ));
             }
             anchors.extend(anchor.map(|id| (id, node)));
             match open.last_mut() {
@@ -158,8 +163,12 @@ fn explain(error: &ScanError) -> String {
             "mapping values are not allowed in this context"
         }
         ErrorKind::MappingKeyNotAllowed => "mapping keys are not allowed in this context",
-        ErrorKind::BlockSequenceEntryNotAllowed => "block sequence entries are not allowed in this context",
-        ErrorKind::ExpectedBlockMappingKey | ErrorKind::InvalidIndentation => "did not find expected key",
+        ErrorKind::BlockSequenceEntryNotAllowed => {
+            "block sequence entries are not allowed in this context"
+        }
+        ErrorKind::ExpectedBlockMappingKey | ErrorKind::InvalidIndentation => {
+            "did not find expected key"
+        }
         ErrorKind::ExpectedBlockSequenceEntry => "did not find expected '-' indicator",
         ErrorKind::ExpectedFlowSequenceSeparator | ErrorKind::UnexpectedEofFlowSequence => {
             "did not find expected ',' or ']'"

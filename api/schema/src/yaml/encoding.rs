@@ -8,7 +8,11 @@ use std::borrow::Cow;
 /// When the body is no text.
 pub fn decode(body: &[u8]) -> Result<Cow<'_, str>, String> {
     let text = api_text::decode(body).map_err(|error| error.to_string())?;
-    if text.chars().all(is_allowed) { Ok(text) } else { Err("control characters are not allowed".to_owned()) }
+    if text.chars().all(is_allowed) {
+        Ok(text)
+    } else {
+        Err("control characters are not allowed".to_owned())
+    }
 }
 
 /// What YAML calls printable.

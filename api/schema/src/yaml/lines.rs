@@ -6,7 +6,8 @@ use super::encoding;
 /// A message that begins with the path of a field (`rules[1].level: …`), behind the line of that field. For a field that the file
 /// lacks it is the line of the nearest one around it; without any, the message stays as it is.
 pub fn with_line(file: &[u8], message: &str) -> String {
-    line_of(file, message).map_or_else(|| message.to_owned(), |line| format!("line {line}: {message}"))
+    line_of(file, message)
+        .map_or_else(|| message.to_owned(), |line| format!("line {line}: {message}"))
 }
 
 /// The line of the longest path that a text begins with.
@@ -26,7 +27,9 @@ fn child(document: &Document<'_>, parent: usize, step: &str) -> Option<(usize, u
     let is_step = |key: usize| matches!(&document.nodes[key].content, Content::Scalar(name) if name.text == step);
     match &document.nodes[parent].content {
         Content::Mapping(pairs) => pairs.iter().rfind(|(key, _)| is_step(*key)).copied(),
-        Content::Sequence(items) => items.get(step.parse::<usize>().ok()?).map(|item| (*item, *item)),
+        Content::Sequence(items) => {
+            items.get(step.parse::<usize>().ok()?).map(|item| (*item, *item))
+        }
         Content::Scalar(_) | Content::Alias(_) => None,
     }
 }

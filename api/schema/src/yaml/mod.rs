@@ -35,7 +35,12 @@ pub enum PlainScalars {
 pub fn read(body: &[u8], plain_scalars: PlainScalars) -> Result<Parsed, String> {
     let text = decode(body).map_err(|why| format!("yaml: {why}"))?;
     let document = Document::read(&text).map_err(|why| format!("yaml: {why}"))?;
-    let mut decoder = Decoder { document: &document, plain_scalars, duplicates: Vec::new(), budget: Budget::default() };
+    let mut decoder = Decoder {
+        document: &document,
+        plain_scalars,
+        duplicates: Vec::new(),
+        budget: Budget::default(),
+    };
     let value = match document.root {
         Some(root) => decoder.value(root)?,
         None => Value::Null,
@@ -80,14 +85,20 @@ impl<'d, 'text> Decoder<'d, 'text> {
         self.spend(at)?;
         let document = self.document;
         let value = match &document.nodes[at].content {
-            Content::Scalar(scalar) => self.scalar(at, scalar)?.into_value().map_err(|why| self.fault(at, &why))?,
-            Content::Sequence(items) => items.iter().map(|item| self.value(*item)).collect::<Result<_, _>>()?,
+            Content::Scalar(scalar) => {
+                self.scalar(at, scalar)?.into_value().map_err(|why| self.fault(at, &why))?
+            }
+            Content::Sequence(items) => {
+                items.iter().map(|item| self.value(*item)).collect::<Result<_, _>>()?
+            }
             Content::Mapping(pairs) => {
                 let mut map = Map::with_capacity(pairs.len());
                 self.fill(&mut map, pairs)?;
                 Value::Object(map)
             }
-            Content::Alias(anchored) => self.through_alias(at, *anchored, |decoder| decoder.value(*anchored))?,
+            Content::Alias(anchored) => {
+                self.through_alias(at, *anchored, |decoder| decoder.value(*anchored))?
+            }
         };
         self.budget.depth -= 1;
         Ok(value)
@@ -137,8 +148,9 @@ impl<'d, 'text> Decoder<'d, 'text> {
             PlainScalars::Typed => scalar::resolve(scalar).map_err(|why| self.fault(at, &why))?,
             PlainScalars::Text => Resolved::Text(Cow::Borrowed(&*scalar.text)),
         };
-        let is_null =
-            self.plain_scalars == PlainScalars::Text && scalar.is_plain && matches!(&*scalar.text, "" | "~" | "null");
+        let is_null = self.plain_scalars == PlainScalars::Text
+            && scalar.is_plain
+            && matches!(&*scalar.text, "" | "~" | "null");
         Ok(if is_null { Resolved::Null } else { resolved })
     }
 
@@ -202,7 +214,11 @@ mod tests {
 
     #[test]
     fn settings_are_read_as_they_are_written() {
-        let read = read(b"name: on\nid: 0123\nnone: ~\nquoted: '~'\nlist: [1.0, yes]\n", PlainScalars::Text).unwrap();
+        let read = read(
+            b"name: on\nid: 0123\nnone: ~\nquoted: '~'\nlist: [1.0, yes]\n",
+            PlainScalars::Text,
+        )
+        .unwrap();
         let expected = json!({"name": "on", "id": "0123", "none": null, "quoted": "~", "list": ["1.0", "yes"]});
         assert_eq!(read.value, expected);
     }
@@ -210,7 +226,12 @@ mod tests {
     #[test]
     fn what_grows_out_of_hand_is_refused() {
         let check = |text: String, expected: &str| {
-            assert_eq!(read(text.as_bytes(), PlainScalars::Typed).unwrap_err(), expected, "{:.60}", text);
+            assert_eq!(
+                read(text.as_bytes(), PlainScalars::Typed).unwrap_err(),
+                expected,
+                "{:.60}",
+                text
+            );
         };
         // Each line has ten of the line before it.
         let mut laughs = "a0: &a0 [lol, lol, lol, lol, lol, lol, lol, lol, lol, lol]\n".to_owned();
@@ -220,11 +241,25 @@ mod tests {
         }
         check(laughs, "yaml: document contains excessive aliasing");
         let again = "- *a\n".repeat(100);
-        check(format!("- &a {}\n{again}", "x".repeat(1 << 20)), "yaml: document contains excessive aliasing");
+        check(
+            format!("- &a {}\n{again}", "x".repeat(1 << 20)),
+            "yaml: document contains excessive aliasing",
+        );
         let long = "x".repeat(1 << 20);
-        check(format!("- &a\n  ? {long}\n  : 1\n{again}"), "yaml: document contains excessive aliasing");
-        check(format!("- &a {long}\n{}", "- *a : 1\n".repeat(100)), "yaml: document contains excessive aliasing");
-        let padded = format!("- [{}]\n- &a [{}]\n{}", "1,".repeat(5000), "{a: 1},".repeat(1000), again.repeat(2));
+        check(
+            format!("- &a\n  ? {long}\n  : 1\n{again}"),
+            "yaml: document contains excessive aliasing",
+        );
+        check(
+            format!("- &a {long}\n{}", "- *a : 1\n".repeat(100)),
+            "yaml: document contains excessive aliasing",
+        );
+        let padded = format!(
+            "- [{}]\n- &a [{}]\n{}",
+            "1,".repeat(5000),
+            "{a: 1},".repeat(1000),
+            again.repeat(2)
+        );
         check(padded, "yaml: document contains excessive aliasing");
         let deep = format!("{}1{}", "[".repeat(200), "]".repeat(200));
         check(deep, "yaml: line 1: exceeded max depth");
@@ -234,7 +269,11 @@ mod tests {
     #[test]
     fn messages_name_the_line_and_what_is_wrong() {
         let check = |text: &str, expected: &str| {
-            assert_eq!(read(text.as_bytes(), PlainScalars::Typed).unwrap_err(), format!("yaml: {expected}"), "{text}");
+            assert_eq!(
+                read(text.as_bytes(), PlainScalars::Typed).unwrap_err(),
+                format!("yaml: {expected}"),
+                "{text}"
+            );
         };
         check("a: 1\nb: c: d\n", "line 2: mapping values are not allowed in this context");
         check("a:\n\tb: 1\n", "line 2: found character that cannot start any token");

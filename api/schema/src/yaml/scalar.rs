@@ -53,7 +53,8 @@ pub(super) fn resolve<'a>(scalar: &'a Scalar<'_>) -> Result<Resolved<'a>, String
 }
 
 fn begins_with_year(text: &str) -> bool {
-    text.bytes().take_while(u8::is_ascii_digit).count() == 4 && text.as_bytes().get(4) == Some(&b'-')
+    text.bytes().take_while(u8::is_ascii_digit).count() == 4
+        && text.as_bytes().get(4) == Some(&b'-')
 }
 
 /// A word without quotes. Timestamps are text.
@@ -67,7 +68,9 @@ fn plain(text: &str) -> Resolved<'_> {
             return Resolved::Bool(false);
         }
         ".nan" | ".NaN" | ".NAN" => return Resolved::Float(f64::NAN),
-        ".inf" | ".Inf" | ".INF" | "+.inf" | "+.Inf" | "+.INF" => return Resolved::Float(f64::INFINITY),
+        ".inf" | ".Inf" | ".INF" | "+.inf" | "+.Inf" | "+.INF" => {
+            return Resolved::Float(f64::INFINITY);
+        }
         "-.inf" | "-.Inf" | "-.INF" => return Resolved::Float(f64::NEG_INFINITY),
         _ => {}
     }
@@ -111,7 +114,8 @@ fn integer(text: &str) -> Option<Resolved<'static>> {
 
 /// A float in decimal digits.
 fn float(text: &str) -> Option<Resolved<'static>> {
-    let is_decimal = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-'));
+    let is_decimal =
+        text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-'));
     let number: f64 = text.parse().ok().filter(|_| is_decimal)?;
     number.is_finite().then_some(Resolved::Float(number))
 }
@@ -163,7 +167,9 @@ impl Resolved<'_> {
             Self::Integer(value) => value.to_string(),
             Self::Unsigned(value) => format!("{value:#x}"),
             Self::Float(value) if value.is_nan() => "NaN".to_owned(),
-            Self::Float(value) if value.is_infinite() => if *value > 0.0 { "+Inf" } else { "-Inf" }.to_owned(),
+            Self::Float(value) if value.is_infinite() => {
+                if *value > 0.0 { "+Inf" } else { "-Inf" }.to_owned()
+            }
             Self::Float(value) => value.to_string(),
             Self::Text(text) => format!("{text:?}"),
         }
@@ -179,7 +185,11 @@ pub(crate) fn whole(value: f64) -> Option<Number> {
     }
     // `-0` is an integer, which JSON values have no other form for.
     let digits = if value == 0.0 { "0".to_owned() } else { value.to_string() };
-    digits.parse::<i64>().map(Number::from).or_else(|_| digits.parse::<u64>().map(Number::from)).ok()
+    digits
+        .parse::<i64>()
+        .map(Number::from)
+        .or_else(|_| digits.parse::<u64>().map(Number::from))
+        .ok()
 }
 
 /// `%g` of the nearest 32-bit float: what becomes of `1.10` as a name is `1.1`.

@@ -8,10 +8,21 @@ use super::{Format, QuantityError};
 pub(super) const FINEST: i64 = -9;
 
 /// Suffixes and their powers of ten.
-const DECIMAL: [(&str, i32); 10] =
-    [("n", -9), ("u", -6), ("m", -3), ("", 0), ("k", 3), ("M", 6), ("G", 9), ("T", 12), ("P", 15), ("E", 18)];
+const DECIMAL: [(&str, i32); 10] = [
+    ("n", -9),
+    ("u", -6),
+    ("m", -3),
+    ("", 0),
+    ("k", 3),
+    ("M", 6),
+    ("G", 9),
+    ("T", 12),
+    ("P", 15),
+    ("E", 18),
+];
 /// Suffixes and their powers of two.
-const BINARY: [(&str, i32); 6] = [("Ki", 10), ("Mi", 20), ("Gi", 30), ("Ti", 40), ("Pi", 50), ("Ei", 60)];
+const BINARY: [(&str, i32); 6] =
+    [("Ki", 10), ("Mi", 20), ("Gi", 30), ("Ti", 40), ("Pi", 50), ("Ei", 60)];
 
 /// What binary amounts are capped at, as in Kubernetes: the digits of 2^63 - 1.
 const BINARY_MAX: &[u8] = &[9, 2, 2, 3, 3, 7, 2, 0, 3, 6, 8, 5, 4, 7, 7, 5, 8, 0, 7];
@@ -70,7 +81,10 @@ impl<'a> Parts<'a> {
         if self.format == Format::Binary {
             // `128Mi` does not look so, but it is canonical.
             let is_bare = self.text.len() == self.whole.len() + "Mi".len();
-            return self.whole.parse::<u64>().is_ok_and(|whole| whole % if is_bare { 1024 } else { 8 } != 0);
+            return self
+                .whole
+                .parse::<u64>()
+                .is_ok_and(|whole| whole % if is_bare { 1024 } else { 8 } != 0);
         }
         let digits = self.fraction.bytes().rev().chain(self.whole.bytes().rev());
         digits.take_while(|digit| *digit == b'0').count() < 3 && self.finest() % 3 == 0
@@ -78,18 +92,25 @@ impl<'a> Parts<'a> {
 
     /// The amount in billionths, if it is short and has no fraction: most are.
     pub(super) fn billionths(&self) -> Option<i128> {
-        let whole = self.whole.parse::<u64>().ok().filter(|_| self.fraction.is_empty() && self.is_short())?;
+        let whole = self
+            .whole
+            .parse::<u64>()
+            .ok()
+            .filter(|_| self.fraction.is_empty() && self.is_short())?;
         let unit = 10_i128.checked_pow(u32::try_from(self.finest() - FINEST).ok()?)?;
-        let units =
-            unit.checked_mul(i128::from(whole) << if self.format == Format::Binary { self.power } else { 0 })?;
+        let units = unit.checked_mul(
+            i128::from(whole) << if self.format == Format::Binary { self.power } else { 0 },
+        )?;
         Some(if self.text.starts_with('-') { -units } else { units })
     }
 
     /// The amount, rounded and capped as Kubernetes does.
     pub(super) fn decimal(&self) -> Decimal {
-        let digits = self.whole.bytes().chain(self.fraction.bytes()).map(|digit| digit - b'0').collect();
+        let digits =
+            self.whole.bytes().chain(self.fraction.bytes()).map(|digit| digit - b'0').collect();
         let negative = self.text.starts_with('-');
-        let mut decimal = Decimal { negative, digits, exponent: self.finest(), format: self.format };
+        let mut decimal =
+            Decimal { negative, digits, exponent: self.finest(), format: self.format };
         if self.format == Format::Binary {
             decimal.multiply(1 << self.power);
         }
@@ -108,7 +129,9 @@ fn digits(text: &str) -> (&str, &str) {
 
 /// Power and family of a suffix.
 fn interpret(suffix: &str) -> Result<(i32, Format), QuantityError> {
-    let find = |known: &[(&str, i32)]| known.iter().find(|(name, _)| *name == suffix).map(|(_, power)| *power);
+    let find = |known: &[(&str, i32)]| {
+        known.iter().find(|(name, _)| *name == suffix).map(|(_, power)| *power)
+    };
     if let Some(power) = find(&DECIMAL) {
         return Ok((power, Format::Decimal));
     }
@@ -185,8 +208,12 @@ impl Decimal {
 /// In canonical form: the largest suffix that leaves no fraction.
 impl fmt::Display for Decimal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let digits: String =
-            self.digits.iter().skip_while(|digit| **digit == 0).map(|digit| char::from(digit + b'0')).collect();
+        let digits: String = self
+            .digits
+            .iter()
+            .skip_while(|digit| **digit == 0)
+            .map(|digit| char::from(digit + b'0'))
+            .collect();
         let significant = digits.trim_end_matches('0');
         if significant.is_empty() {
             return f.write_str("0");
@@ -215,7 +242,8 @@ impl fmt::Display for Decimal {
 /// A number as binary suffixes say it. They say neither fractions nor what is below 1024.
 fn binary(digits: &str, exponent: i64) -> Option<String> {
     let power = 10_u128.checked_pow(u32::try_from(exponent).ok()?)?;
-    let mut number = digits.parse::<u128>().ok()?.checked_mul(power).filter(|number| *number >= 1024)?;
+    let mut number =
+        digits.parse::<u128>().ok()?.checked_mul(power).filter(|number| *number >= 1024)?;
     let mut suffix = "";
     for (larger, _) in BINARY {
         if number % 1024 != 0 {

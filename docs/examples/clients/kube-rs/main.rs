@@ -47,19 +47,29 @@ pub async fn run(client: Client) -> Result<()> {
     // What another manager owns is not taken from it unawares.
     let other = PatchParams::apply("somebody-else");
     match maps.patch("greeting", &other, &greeting("good night")).await {
-        Err(kube::Error::Api(status)) if status.code == 409 => println!("a conflict, as it should be"),
+        Err(kube::Error::Api(status)) if status.code == 409 => {
+            println!("a conflict, as it should be")
+        }
         other => anyhow::bail!("expected a conflict, not {other:?}"),
     }
     patch_every_way(&maps).await?;
     delete_every_way(&maps).await?;
 
     let page = ListParams::default().labels("example=kube-rs").limit(1);
-    let token = maps.list(&page).await?.metadata.continue_.context("the orphan fills the first page")?;
+    let token =
+        maps.list(&page).await?.metadata.continue_.context("the orphan fills the first page")?;
     ensure!(maps.list(&page.continue_token(&token)).await?.items[0].name_any() == "greeting");
-    maps.delete_collection(&DeleteParams::default(), &ListParams::default().labels("example=kube-rs")).await?;
+    maps.delete_collection(
+        &DeleteParams::default(),
+        &ListParams::default().labels("example=kube-rs"),
+    )
+    .await?;
 
     let deployments: Api<Deployment> = Api::all(client);
-    println!("{} Deployments in all namespaces", deployments.list(&Default::default()).await?.items.len());
+    println!(
+        "{} Deployments in all namespaces",
+        deployments.list(&Default::default()).await?.items.len()
+    );
     Ok(())
 }
 
@@ -75,16 +85,27 @@ async fn patch_every_way(maps: &Api<ConfigMap>) -> Result<()> {
 
 async fn delete_every_way(maps: &Api<ConfigMap>) -> Result<()> {
     let create = async |metadata: serde_json::Value| {
-        anyhow::Ok(maps.create(&PostParams::default(), &serde_json::from_value(json!({"metadata": metadata}))?).await?)
+        anyhow::Ok(
+            maps.create(
+                &PostParams::default(),
+                &serde_json::from_value(json!({"metadata": metadata}))?,
+            )
+            .await?,
+        )
     };
-    for (params, stays) in
-        [(DeleteParams::background(), false), (DeleteParams::foreground(), false), (DeleteParams::orphan(), true)]
-    {
+    for (params, stays) in [
+        (DeleteParams::background(), false),
+        (DeleteParams::foreground(), false),
+        (DeleteParams::orphan(), true),
+    ] {
         let owner = create(json!({"name": "owner"})).await?.owner_ref(&());
         create(json!({"name": "dependent", "labels": {"example": "kube-rs"}, "ownerReferences": [owner]})).await?;
         maps.delete("owner", &params).await?;
         await_condition(maps.clone(), "owner", |found: Option<&ConfigMap>| found.is_none()).await?;
-        await_condition(maps.clone(), "dependent", |found: Option<&ConfigMap>| found.is_some() == stays).await?;
+        await_condition(maps.clone(), "dependent", |found: Option<&ConfigMap>| {
+            found.is_some() == stays
+        })
+        .await?;
     }
     Ok(())
 }

@@ -66,9 +66,13 @@ impl Model for ObjectModel {
             Action::Read(found) => return (*state == found).then_some(*state),
             Action::Create(value, outcome) => (state.is_none(), Some(value), None, outcome),
             Action::Write(value, outcome) => (state.is_some(), Some(value), None, outcome),
-            Action::Replace { from, to, outcome } => (*state == Some(from), Some(to), Some(from), outcome),
+            Action::Replace { from, to, outcome } => {
+                (*state == Some(from), Some(to), Some(from), outcome)
+            }
             Action::Delete(None, outcome) => (state.is_some(), None, None, outcome),
-            Action::Delete(Some(from), outcome) => (*state == Some(from), None, Some(from), outcome),
+            Action::Delete(Some(from), outcome) => {
+                (*state == Some(from), None, Some(from), outcome)
+            }
         };
         match outcome {
             Outcome::Done => possible.then_some(after),
@@ -80,7 +84,8 @@ impl Model for ObjectModel {
 
 /// Searches for a linearization of the calls on one object.
 pub(super) fn search_order(ops: &[&Op], deadline: Instant) -> SearchResult {
-    let interval = |op: &&Op| Some(Interval { begun: op.invoked, ended: op.over(), action: action(op)? });
+    let interval =
+        |op: &&Op| Some(Interval { begun: op.invoked, ended: op.over(), action: action(op)? });
     let mut intervals: Vec<Interval<Action>> = ops.iter().filter_map(interval).collect();
     merge_unseen_values(&mut intervals);
     search::<ObjectModel>(&intervals, deadline)
@@ -121,7 +126,11 @@ fn action(op: &Op) -> Option<Action> {
         "read" => op.result().map(|found| Action::Read(found["value"].as_u64())),
         "create" => Some(Action::Create(number?, outcome)),
         "write" => Some(Action::Write(number?, outcome)),
-        "cas" => Some(Action::Replace { from: op.input["from"].as_u64()?, to: op.input["to"].as_u64()?, outcome }),
+        "cas" => Some(Action::Replace {
+            from: op.input["from"].as_u64()?,
+            to: op.input["to"].as_u64()?,
+            outcome,
+        }),
         "keep" => Some(Action::Replace { from: number?, to: number?, outcome }),
         "delete" => Some(Action::Delete(None, outcome)),
         "delete-seen" => Some(Action::Delete(Some(number?), outcome)),
@@ -140,15 +149,19 @@ mod tests {
         use Outcome::{Done, Exists, Unknown};
         for (last_read, expected) in [(20, SearchResult::Order), (10, SearchResult::None)] {
             let lost = (1..40).map(|value| Action::Write(value, Unknown));
-            let mut calls: Vec<_> =
-                lost.map(|action| Interval { begun: Duration::ZERO, ended: None, action }).collect();
+            let mut calls: Vec<_> = lost
+                .map(|action| Interval { begun: Duration::ZERO, ended: None, action })
+                .collect();
             let mut answered = vec![Action::Create(100, Done), Action::Read(Some(10))];
             answered.extend((101..110).map(|value| Action::Create(value, Exists)));
             answered.extend([Action::Write(110, Done), Action::Read(Some(last_read))]);
             for (at, action) in (1..).map(Duration::from_secs).zip(answered) {
                 calls.push(Interval { begun: at, ended: Some(at), action });
             }
-            assert_eq!(search::<ObjectModel>(&calls, Instant::now() + Duration::from_secs(60)), expected);
+            assert_eq!(
+                search::<ObjectModel>(&calls, Instant::now() + Duration::from_secs(60)),
+                expected
+            );
         }
     }
 
@@ -158,17 +171,25 @@ mod tests {
         // Each answered creation but the first needs a deletion before it.
         for (creations, expected) in [(13, SearchResult::Order), (14, SearchResult::None)] {
             let lost = (1..=12).flat_map(|n| {
-                [Action::Create(n, Unknown), Action::Write(20 + n, Unknown), Action::Delete(None, Unknown)]
+                [
+                    Action::Create(n, Unknown),
+                    Action::Write(20 + n, Unknown),
+                    Action::Delete(None, Unknown),
+                ]
             });
-            let mut calls: Vec<_> =
-                lost.map(|action| Interval { begun: Duration::ZERO, ended: None, action }).collect();
-            let answered =
-                (0..creations).flat_map(|n| [Action::Create(100 + n, Done), Action::Create(200 + n, Exists)]);
+            let mut calls: Vec<_> = lost
+                .map(|action| Interval { begun: Duration::ZERO, ended: None, action })
+                .collect();
+            let answered = (0..creations)
+                .flat_map(|n| [Action::Create(100 + n, Done), Action::Create(200 + n, Exists)]);
             for (at, action) in (1..).map(Duration::from_secs).zip(answered) {
                 calls.push(Interval { begun: at, ended: Some(at), action });
             }
             merge_unseen_values(&mut calls);
-            assert_eq!(search::<ObjectModel>(&calls, Instant::now() + Duration::from_secs(60)), expected);
+            assert_eq!(
+                search::<ObjectModel>(&calls, Instant::now() + Duration::from_secs(60)),
+                expected
+            );
         }
     }
 

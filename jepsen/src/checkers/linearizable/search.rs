@@ -123,7 +123,12 @@ impl EventList {
 
 /// Whether `next` needs the endless call before it, which ran in state `before`, to end in state `after`. If not, another order leaves
 /// that call out or has it later. Skipping such orders keeps an outage's many unknown results from making the search exponential.
-fn depends_on<M: Model>(next: &Interval<M::Action>, endless: &M::Action, before: &M::State, after: &M::State) -> bool {
+fn depends_on<M: Model>(
+    next: &Interval<M::Action>,
+    endless: &M::Action,
+    before: &M::State,
+    after: &M::State,
+) -> bool {
     let Some(without) = M::step(before, &next.action) else { return true };
     let can_follow = next.ended.is_some() && M::step(&without, endless).as_ref() == Some(after);
     without != *after && !can_follow
@@ -131,11 +136,15 @@ fn depends_on<M: Model>(next: &Interval<M::Action>, endless: &M::Action, before:
 
 /// For each endless call, the equal one that began last before it. Either can take the other's place later, so the search takes them in turn.
 fn earlier_twins<A: PartialEq>(calls: &[Interval<A>]) -> Vec<Option<usize>> {
-    let mut endless: Vec<usize> = (0..calls.len()).filter(|call| calls[*call].ended.is_none()).collect();
+    let mut endless: Vec<usize> =
+        (0..calls.len()).filter(|call| calls[*call].ended.is_none()).collect();
     endless.sort_by_key(|call| calls[*call].begun);
     let mut twins = vec![None; calls.len()];
     for (position, &call) in endless.iter().enumerate() {
-        twins[call] = endless[..position].iter().copied().rfind(|other| calls[*other].action == calls[call].action);
+        twins[call] = endless[..position]
+            .iter()
+            .copied()
+            .rfind(|other| calls[*other].action == calls[call].action);
     }
     twins
 }

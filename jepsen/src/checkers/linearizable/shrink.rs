@@ -14,15 +14,18 @@ const LIMIT: Duration = Duration::from_secs(10);
 /// without effect.
 pub(super) fn shrink(ops: &[&Op]) -> Vec<Op> {
     let deadline = Instant::now() + LIMIT;
-    let impossible = |ops: &[Op]| search_order(&ops.iter().collect::<Vec<_>>(), deadline) == SearchResult::None;
+    let impossible =
+        |ops: &[Op]| search_order(&ops.iter().collect::<Vec<_>>(), deadline) == SearchResult::None;
     let mut ends: Vec<Duration> = ops.iter().filter_map(|op| op.over()).collect();
     ends.sort_unstable();
     let first = ends.partition_point(|end| !impossible(&until(ops, *end)));
-    let mut short =
-        ends.get(first).map_or_else(|| ops.iter().map(|op| (*op).clone()).collect(), |end| until(ops, *end));
+    let mut short = ends
+        .get(first)
+        .map_or_else(|| ops.iter().map(|op| (*op).clone()).collect(), |end| until(ops, *end));
     let mut index = 0;
     while index < short.len() {
-        let has_no_effect = short[index].f == "read" || matches!(short[index].end, End::Refused { .. } | End::Fail(_));
+        let has_no_effect = short[index].f == "read"
+            || matches!(short[index].end, End::Refused { .. } | End::Fail(_));
         if has_no_effect {
             let dropped = short.remove(index);
             if impossible(&short) {

@@ -56,7 +56,10 @@ impl Graph {
     }
 
     /// Builds the graph from reads, appends and real time.
-    pub(super) fn of(transactions: &[Transaction<'_>], orders: &BTreeMap<String, Vec<u64>>) -> Self {
+    pub(super) fn of(
+        transactions: &[Transaction<'_>],
+        orders: &BTreeMap<String, Vec<u64>>,
+    ) -> Self {
         let mut graph = Self { after: vec![BTreeMap::new(); transactions.len()] };
         let mut writers: BTreeMap<(&str, u64), usize> = BTreeMap::new();
         for (number, transaction) in transactions.iter().enumerate() {
@@ -78,11 +81,15 @@ impl Graph {
         for (number, transaction) in transactions.iter().enumerate() {
             for step in &transaction.steps {
                 let Step::Read(key, elements) = step else { continue };
-                if let Some(writer) = elements.last().and_then(|end| writers.get(&(key.as_str(), *end))) {
+                if let Some(writer) =
+                    elements.last().and_then(|end| writers.get(&(key.as_str(), *end)))
+                {
                     graph.add(*writer, number, Dependency::Read);
                 }
                 let next = orders.get(key).and_then(|order| order.get(elements.len()));
-                if let Some(writer) = next.and_then(|element| writers.get(&(key.as_str(), *element))) {
+                if let Some(writer) =
+                    next.and_then(|element| writers.get(&(key.as_str(), *element)))
+                {
                     graph.add(number, *writer, Dependency::Missed);
                 } else if next.is_none() {
                     for writer in unseen.get(key.as_str()).into_iter().flatten() {

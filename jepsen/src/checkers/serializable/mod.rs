@@ -39,7 +39,8 @@ fn check(record: &RoundRecord) -> CheckResult {
 /// Checks a history of transactions.
 pub fn check_transactions(ops: &[&Op]) -> CheckResult {
     let mut result = CheckResult::default();
-    let transactions: Vec<Transaction<'_>> = ops.iter().filter(|op| !op.failed()).map(|op| transaction(op)).collect();
+    let transactions: Vec<Transaction<'_>> =
+        ops.iter().filter(|op| !op.failed()).map(|op| transaction(op)).collect();
     aborted(ops, &transactions, &mut result);
     invented(ops, &transactions, &mut result);
     internal(&transactions, &mut result);
@@ -67,7 +68,9 @@ fn aborted(ops: &[&Op], transactions: &[Transaction<'_>], result: &mut CheckResu
     for transaction in transactions {
         for step in &transaction.steps {
             let Step::Read(key, elements) = step else { continue };
-            if let Some(op) = elements.iter().find_map(|element| failed.get(&(key.clone(), *element))) {
+            if let Some(op) =
+                elements.iter().find_map(|element| failed.get(&(key.clone(), *element)))
+            {
                 result.add(
                     format!("{key} holds what a failed transaction appended"),
                     vec![(*op).clone(), transaction.op.clone()],
@@ -90,8 +93,13 @@ fn invented(ops: &[&Op], transactions: &[Transaction<'_>], result: &mut CheckRes
     for transaction in transactions {
         for step in &transaction.steps {
             let Step::Read(key, elements) = step else { continue };
-            if let Some(element) = elements.iter().find(|element| !appended.contains(&(key.clone(), **element))) {
-                result.add(format!("{key} holds {element}, which no client appended"), vec![transaction.op.clone()]);
+            if let Some(element) =
+                elements.iter().find(|element| !appended.contains(&(key.clone(), **element)))
+            {
+                result.add(
+                    format!("{key} holds {element}, which no client appended"),
+                    vec![transaction.op.clone()],
+                );
             }
         }
     }
@@ -107,8 +115,11 @@ fn internal(transactions: &[Transaction<'_>], result: &mut CheckResult) {
                 Step::Append(key, element) => known.entry(key).or_default().0.push(*element),
                 Step::Read(key, elements) => {
                     let (expected, whole) = known.entry(key).or_default();
-                    if !elements.ends_with(expected) || (*whole && elements.len() != expected.len()) {
-                        let text = format!("{key} does not hold what the transaction itself read and appended before");
+                    if !elements.ends_with(expected) || (*whole && elements.len() != expected.len())
+                    {
+                        let text = format!(
+                            "{key} does not hold what the transaction itself read and appended before"
+                        );
                         result.add(text, vec![transaction.op.clone()]);
                     }
                     (*expected, *whole) = (elements.clone(), true);
@@ -119,7 +130,10 @@ fn internal(transactions: &[Transaction<'_>], result: &mut CheckResult) {
 }
 
 /// The order of each list's elements: that of the longest read, of which every other read must be a prefix.
-fn orders(transactions: &[Transaction<'_>], result: &mut CheckResult) -> Option<BTreeMap<String, Vec<u64>>> {
+fn orders(
+    transactions: &[Transaction<'_>],
+    result: &mut CheckResult,
+) -> Option<BTreeMap<String, Vec<u64>>> {
     let mut longest: BTreeMap<String, (Vec<u64>, &Op)> = BTreeMap::new();
     let mut sound = true;
     for transaction in transactions {
@@ -132,10 +146,14 @@ fn orders(transactions: &[Transaction<'_>], result: &mut CheckResult) -> Option<
                 result.add(format!("{key} holds an element twice"), vec![transaction.op.clone()]);
                 sound = false;
             }
-            let (known, by) = longest.entry(key.clone()).or_insert_with(|| (elements.clone(), transaction.op));
+            let (known, by) =
+                longest.entry(key.clone()).or_insert_with(|| (elements.clone(), transaction.op));
             let shorter = known.len().min(elements.len());
             if known[..shorter] != elements[..shorter] {
-                result.add(format!("{key} was read in two orders"), vec![by.clone(), transaction.op.clone()]);
+                result.add(
+                    format!("{key} was read in two orders"),
+                    vec![by.clone(), transaction.op.clone()],
+                );
                 sound = false;
             } else if elements.len() > known.len() {
                 (*known, *by) = (elements.clone(), transaction.op);
@@ -162,7 +180,9 @@ fn intermediate(transactions: &[Transaction<'_>], result: &mut CheckResult) {
         for step in &transaction.steps {
             let Step::Read(key, elements) = step else { continue };
             let Some(end) = elements.last() else { continue };
-            if let Some((writer, _)) = followed.get(&(key.as_str(), *end)).filter(|(writer, _)| *writer != number) {
+            if let Some((writer, _)) =
+                followed.get(&(key.as_str(), *end)).filter(|(writer, _)| *writer != number)
+            {
                 let history = vec![transactions[*writer].op.clone(), transaction.op.clone()];
                 result.add(format!("{key} was read between the appends of a transaction"), history);
             }
@@ -242,7 +262,10 @@ mod tests {
             ],
             "was over before",
         );
-        check(&[op((0, 1), json!([["append", "x", 1], ["r", "x", []]]), End::Ok)], "itself read and appended");
+        check(
+            &[op((0, 1), json!([["append", "x", 1], ["r", "x", []]]), End::Ok)],
+            "itself read and appended",
+        );
         check(&[op((0, 1), json!([["r", "x", [7]]]), End::Ok)], "which no client appended");
         check(
             &[
@@ -259,7 +282,10 @@ mod tests {
             "between the appends",
         );
         check(
-            &[op((0, 1), json!([["r", "x", [1, 2]]]), End::Ok), op((0, 3), json!([["r", "x", [2]]]), End::Ok)],
+            &[
+                op((0, 1), json!([["r", "x", [1, 2]]]), End::Ok),
+                op((0, 3), json!([["r", "x", [2]]]), End::Ok),
+            ],
             "two orders",
         );
     }

@@ -25,15 +25,17 @@ pub(super) struct Transaction<'a> {
 /// Decodes `[["append", key, element], ["r", key, [elements]]]`.
 pub(super) fn transaction(op: &Op) -> Transaction<'_> {
     let certain = op.result().is_some();
-    let steps = op.result().unwrap_or(&op.input).as_array().into_iter().flatten().filter_map(|step| {
-        let key = step[1].as_str()?.to_owned();
-        match step[0].as_str()? {
-            "append" => Some(Step::Append(key, step[2].as_u64()?)),
-            _ if certain => {
-                Some(Step::Read(key, step[2].as_array()?.iter().filter_map(serde_json::Value::as_u64).collect()))
+    let steps =
+        op.result().unwrap_or(&op.input).as_array().into_iter().flatten().filter_map(|step| {
+            let key = step[1].as_str()?.to_owned();
+            match step[0].as_str()? {
+                "append" => Some(Step::Append(key, step[2].as_u64()?)),
+                _ if certain => Some(Step::Read(
+                    key,
+                    step[2].as_array()?.iter().filter_map(serde_json::Value::as_u64).collect(),
+                )),
+                _ => None,
             }
-            _ => None,
-        }
-    });
+        });
     Transaction { steps: steps.collect(), op, certain }
 }

@@ -86,7 +86,13 @@ pub(super) struct Files {
 impl Default for Files {
     fn default() -> Self {
         let root = Inode { body: Body::Folder(Folder::default()), mode: 0o755, opened: 0 };
-        Self { inodes: [(ROOT, root)].into(), next: ROOT + 1, removals: 0, full: false, nearly_full: false }
+        Self {
+            inodes: [(ROOT, root)].into(),
+            next: ROOT + 1,
+            removals: 0,
+            full: false,
+            nearly_full: false,
+        }
     }
 }
 
@@ -120,7 +126,11 @@ impl Files {
         }
     }
 
-    pub(super) fn lookup(&self, parent: InodeNumber, name: &OsStr) -> Result<InodeNumber, FileError> {
+    pub(super) fn lookup(
+        &self,
+        parent: InodeNumber,
+        name: &OsStr,
+    ) -> Result<InodeNumber, FileError> {
         self.folder(parent)?.names.get(name).copied().ok_or(FileError::NotFound)
     }
 
@@ -146,7 +156,12 @@ impl Files {
         Ok(number)
     }
 
-    pub(super) fn link(&mut self, number: InodeNumber, parent: InodeNumber, name: &OsStr) -> Result<(), FileError> {
+    pub(super) fn link(
+        &mut self,
+        number: InodeNumber,
+        parent: InodeNumber,
+        name: &OsStr,
+    ) -> Result<(), FileError> {
         self.get(number)?;
         let names = &mut self.folder_mut(parent)?.names;
         if names.contains_key(name) {
@@ -165,7 +180,11 @@ impl Files {
         Ok(())
     }
 
-    pub(super) fn remove_folder(&mut self, parent: InodeNumber, name: &OsStr) -> Result<(), FileError> {
+    pub(super) fn remove_folder(
+        &mut self,
+        parent: InodeNumber,
+        name: &OsStr,
+    ) -> Result<(), FileError> {
         let number = self.lookup(parent, name)?;
         if !self.folder(number)?.names.is_empty() {
             return Err(FileError::NotEmpty);
@@ -193,14 +212,24 @@ impl Files {
         Ok(())
     }
 
-    pub(super) fn read(&self, number: InodeNumber, offset: u64, size: u32) -> Result<&[u8], FileError> {
+    pub(super) fn read(
+        &self,
+        number: InodeNumber,
+        offset: u64,
+        size: u32,
+    ) -> Result<&[u8], FileError> {
         let Body::File(content) = &self.get(number)?.body else { return Err(FileError::IsAFolder) };
         let length = content.bytes.len();
         let begin = usize::try_from(offset).unwrap_or(length).min(length);
         Ok(&content.bytes[begin..(begin + size as usize).min(length)])
     }
 
-    pub(super) fn write(&mut self, number: InodeNumber, offset: u64, data: &[u8]) -> Result<(), FileError> {
+    pub(super) fn write(
+        &mut self,
+        number: InodeNumber,
+        offset: u64,
+        data: &[u8],
+    ) -> Result<(), FileError> {
         let full = self.full;
         let content = self.content_mut(number)?;
         let begin = usize::try_from(offset).map_err(|_| FileError::Full)?;
@@ -238,7 +267,8 @@ impl Files {
     pub(super) fn sync(&mut self, number: InodeNumber) -> Result<(), FileError> {
         // A folder has one name: after a loss of power it must not be both where it was moved from and where it was moved to.
         let inside = self.folder(number).into_iter().flat_map(|folder| folder.names.values());
-        let folders: BTreeSet<InodeNumber> = inside.copied().filter(|inner| self.folder(*inner).is_ok()).collect();
+        let folders: BTreeSet<InodeNumber> =
+            inside.copied().filter(|inner| self.folder(*inner).is_ok()).collect();
         if !folders.is_empty() {
             for (other, inode) in &mut self.inodes {
                 if let Body::Folder(folder) = &mut inode.body
@@ -276,7 +306,11 @@ impl Files {
     }
 
     /// Flips one bit in a file whose name has one of these endings. Returns the file, the bit and the name.
-    pub(super) fn flip(&mut self, random: &mut StdRng, endings: &[&str]) -> Option<(InodeNumber, usize, String)> {
+    pub(super) fn flip(
+        &mut self,
+        random: &mut StdRng,
+        endings: &[&str],
+    ) -> Option<(InodeNumber, usize, String)> {
         let mut candidates: Vec<(InodeNumber, String)> = Vec::new();
         for inode in self.inodes.values() {
             let Body::Folder(folder) = &inode.body else { continue };
@@ -314,7 +348,9 @@ impl Files {
     fn sweep(&mut self) {
         let mut held: BTreeSet<InodeNumber> = [ROOT].into();
         let mut open: Vec<InodeNumber> = vec![ROOT];
-        open.extend(self.inodes.iter().filter(|(_, inode)| inode.opened > 0).map(|(number, _)| *number));
+        open.extend(
+            self.inodes.iter().filter(|(_, inode)| inode.opened > 0).map(|(number, _)| *number),
+        );
         held.extend(&open);
         while let Some(number) = open.pop() {
             if let Some(Inode { body: Body::Folder(folder), .. }) = self.inodes.get(&number) {
@@ -414,7 +450,10 @@ mod tests {
         files.full = true;
         assert_eq!(files.write(number, 0, b"two"), Ok(()));
         assert_eq!(files.write(number, 1, b"two"), Err(FileError::Full));
-        assert_eq!(files.make(ROOT, OsStr::new("b"), 0, Body::File(Content::default())), Err(FileError::Full));
+        assert_eq!(
+            files.make(ROOT, OsStr::new("b"), 0, Body::File(Content::default())),
+            Err(FileError::Full)
+        );
     }
 
     #[test]

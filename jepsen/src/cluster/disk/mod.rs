@@ -112,7 +112,9 @@ mod tests {
 
     /// A disk in this folder, or `None` where the machine lets us mount none.
     fn mounted(folder: &Path) -> Option<Disk> {
-        Disk::mount(&folder.join("disk")).inspect_err(|why| tests_skip::skip(format_args!("{why:#}"))).ok()
+        Disk::mount(&folder.join("disk"))
+            .inspect_err(|why| tests_skip::skip(format_args!("{why:#}")))
+            .ok()
     }
 
     /// The kernel keeps its own count of a file's links, and refuses to link a file whose count is zero.
@@ -120,7 +122,8 @@ mod tests {
     fn a_file_can_be_linked_after_a_link_is_removed() {
         let folder = tempfile::tempdir().expect("a folder");
         let Some(disk) = mounted(folder.path()) else { return };
-        let [first, second, third] = ["first", "second", "third"].map(|name| disk.folder().join(name));
+        let [first, second, third] =
+            ["first", "second", "third"].map(|name| disk.folder().join(name));
         let file = File::create(&first).expect("a file");
         fs::hard_link(&first, &second).expect("a second name");
         fs::remove_file(&first).expect("one name less");

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use fuser::{
-    BackgroundSession, BsdFileFlags, Config, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
-    INodeNo, LockOwner, MountOption, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
-    ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    BackgroundSession, BsdFileFlags, Config, Errno, FileAttr, FileHandle, FileType, Filesystem,
+    FopenFlags, Generation, INodeNo, LockOwner, MountOption, OpenFlags, RenameFlags, ReplyAttr,
+    ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs,
+    ReplyWrite, Request, TimeOrNow, WriteFlags,
 };
 use parking_lot::Mutex;
 
@@ -58,7 +59,11 @@ fn errno(error: FileError) -> Errno {
 
 fn attributes(number: u64, inode: &Inode) -> FileAttr {
     let size = inode.size();
-    let kind = if matches!(inode.body, Body::Folder(_)) { FileType::Directory } else { FileType::RegularFile };
+    let kind = if matches!(inode.body, Body::Folder(_)) {
+        FileType::Directory
+    } else {
+        FileType::RegularFile
+    };
     FileAttr {
         ino: INodeNo(number),
         size,
@@ -155,7 +160,15 @@ impl Filesystem for Mount {
         }
     }
 
-    fn mkdir(&self, _: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, reply: ReplyEntry) {
+    fn mkdir(
+        &self,
+        _: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: u32,
+        umask: u32,
+        reply: ReplyEntry,
+    ) {
         let body = Body::Folder(Folder::default());
         self.enter(reply, |files| files.make(parent.0, name, permissions(mode, umask), body));
     }
@@ -179,10 +192,20 @@ impl Filesystem for Mount {
         reply: ReplyEmpty,
     ) {
         let replaces = !flags.contains(RenameFlags::RENAME_NOREPLACE);
-        answer(reply, self.0.files.lock().rename((parent.0, name), (newparent.0, newname), replaces));
+        answer(
+            reply,
+            self.0.files.lock().rename((parent.0, name), (newparent.0, newname), replaces),
+        );
     }
 
-    fn link(&self, _: &Request, ino: INodeNo, newparent: INodeNo, newname: &OsStr, reply: ReplyEntry) {
+    fn link(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        newparent: INodeNo,
+        newname: &OsStr,
+        reply: ReplyEntry,
+    ) {
         self.enter(reply, |files| files.link(ino.0, newparent.0, newname).map(|()| ino.0));
     }
 
@@ -256,7 +279,14 @@ impl Filesystem for Mount {
         }
     }
 
-    fn flush(&self, _: &Request, _ino: INodeNo, _fh: FileHandle, _lock_owner: LockOwner, reply: ReplyEmpty) {
+    fn flush(
+        &self,
+        _: &Request,
+        _ino: INodeNo,
+        _fh: FileHandle,
+        _lock_owner: LockOwner,
+        reply: ReplyEmpty,
+    ) {
         // Closing a file syncs nothing.
         reply.ok();
     }
@@ -278,11 +308,25 @@ impl Filesystem for Mount {
         reply.ok();
     }
 
-    fn fsync(&self, _: &Request, ino: INodeNo, _fh: FileHandle, _datasync: bool, reply: ReplyEmpty) {
+    fn fsync(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        _fh: FileHandle,
+        _datasync: bool,
+        reply: ReplyEmpty,
+    ) {
         self.sync(ino, reply);
     }
 
-    fn fsyncdir(&self, _: &Request, ino: INodeNo, _fh: FileHandle, _datasync: bool, reply: ReplyEmpty) {
+    fn fsyncdir(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        _fh: FileHandle,
+        _datasync: bool,
+        reply: ReplyEmpty,
+    ) {
         self.sync(ino, reply);
     }
 
@@ -299,7 +343,14 @@ impl Filesystem for Mount {
         reply.error(Errno::EOPNOTSUPP);
     }
 
-    fn readdir(&self, _: &Request, ino: INodeNo, _fh: FileHandle, offset: u64, mut reply: ReplyDirectory) {
+    fn readdir(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        _fh: FileHandle,
+        offset: u64,
+        mut reply: ReplyDirectory,
+    ) {
         let files = self.0.files.lock();
         let folder = match files.folder(ino.0) {
             Ok(folder) => folder,
@@ -307,7 +358,8 @@ impl Filesystem for Mount {
         };
         let skipped = usize::try_from(offset).unwrap_or(usize::MAX);
         for (place, (name, number)) in folder.names.iter().enumerate().skip(skipped) {
-            let folder = files.get(*number).is_ok_and(|inode| matches!(inode.body, Body::Folder(_)));
+            let folder =
+                files.get(*number).is_ok_and(|inode| matches!(inode.body, Body::Folder(_)));
             let kind = if folder { FileType::Directory } else { FileType::RegularFile };
             if reply.add(INodeNo(*number), place as u64 + 1, kind, name) {
                 break;

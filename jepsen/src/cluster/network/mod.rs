@@ -91,7 +91,9 @@ impl Site for Network {
 
     fn spawn(&self, index: Option<usize>, command: &mut Command) -> io::Result<Child> {
         match index {
-            Some(index) => self.namespaces[index].within(|| Ok(command.spawn()?)).map_err(io::Error::other),
+            Some(index) => {
+                self.namespaces[index].within(|| Ok(command.spawn()?)).map_err(io::Error::other)
+            }
             None => command.spawn(),
         }
     }

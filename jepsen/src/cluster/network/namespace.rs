@@ -14,14 +14,18 @@ pub(super) struct Namespace(File);
 /// Moves the calling thread into new namespaces.
 #[allow(unsafe_code, reason = "unshare(2) of namespaces, which no memory safety rests upon")]
 pub(super) fn unshare(namespaces: UnshareFlags) -> io::Result<()> {
-    assert!(UnshareFlags::NEWNET.union(UnshareFlags::NEWNS).contains(namespaces), "only network and mounts");
+    assert!(
+        UnshareFlags::NEWNET.union(UnshareFlags::NEWNS).contains(namespaces),
+        "only network and mounts"
+    );
     // SAFETY: of all flags only CLONE_FILES makes this call unsafe.
     unsafe { rustix::thread::unshare_unsafe(namespaces) }.map_err(io::Error::from)
 }
 
 /// Runs a tool in the calling thread's namespaces: `ip` (package iproute2) or `mount`.
 pub(super) fn run(tool: &str, arguments: &[&str]) -> Result<()> {
-    let output = Command::new(tool).args(arguments).output().with_context(|| format!("running {tool}"))?;
+    let output =
+        Command::new(tool).args(arguments).output().with_context(|| format!("running {tool}"))?;
     let said = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{tool} {}: {said}", arguments.join(" "));
     Ok(())
@@ -58,5 +62,7 @@ impl Namespace {
 
 /// Runs a function on a thread of its own, so that the namespaces of other threads stay the same.
 fn on_own_thread<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
-    std::thread::scope(|scope| scope.spawn(work).join().map_err(|_| anyhow!("a thread panicked"))?)
+    std::thread::scope(|scope| {
+        scope.spawn(work).join().map_err(|_| anyhow!("a thread panicked"))?
+    })
 }

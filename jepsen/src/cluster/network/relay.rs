@@ -78,11 +78,11 @@ struct Switch {
 impl Switch {
     /// Waits for packets, or until one is due, and delivers them.
     fn turn(&mut self) {
-        let wait = self
-            .delayed
-            .peek()
-            .map_or(IDLE, |Reverse((due, ..))| due.saturating_duration_since(Instant::now()).min(IDLE));
-        let mut polled: Vec<PollFd<'_>> = self.ends.iter().map(|(_, file)| PollFd::new(file, PollFlags::IN)).collect();
+        let wait = self.delayed.peek().map_or(IDLE, |Reverse((due, ..))| {
+            due.saturating_duration_since(Instant::now()).min(IDLE)
+        });
+        let mut polled: Vec<PollFd<'_>> =
+            self.ends.iter().map(|(_, file)| PollFd::new(file, PollFlags::IN)).collect();
         let wait = Timespec { tv_sec: 0, tv_nsec: i64::from(wait.subsec_nanos()) };
         let _ = poll(&mut polled, Some(&wait));
         let ready: Vec<usize> = polled
@@ -115,10 +115,14 @@ impl Switch {
         if packet.len() < 20 || packet[0] >> 4 != 4 {
             return;
         }
-        let Some(to) = self.ends.iter().position(|(address, _)| address[..] == packet[16..20]) else { return };
+        let Some(to) = self.ends.iter().position(|(address, _)| address[..] == packet[16..20])
+        else {
+            return;
+        };
         // TCP's destination port is the second field after the IP header.
         let port = packet.get(usize::from(packet[0] & 0xf) * 4 + 2..).and_then(<[u8]>::first_chunk);
-        let is_to_listener = port.is_some_and(|port| [API_PORT, PEER_PORT].contains(&u16::from_be_bytes(*port)));
+        let is_to_listener =
+            port.is_some_and(|port| [API_PORT, PEER_PORT].contains(&u16::from_be_bytes(*port)));
         let link = self.links.get(from, to, is_to_listener);
         if link.cut || self.random.random_ratio(link.lost_permille.min(1000), 1000) {
             return;
@@ -130,10 +134,12 @@ impl Switch {
             if *busy_until > now + QUEUE_MAX {
                 return;
             }
-            sent = now.max(*busy_until) + Duration::from_micros(packet.len() as u64 * 8) / mbit_per_s;
+            sent =
+                now.max(*busy_until) + Duration::from_micros(packet.len() as u64 * 8) / mbit_per_s;
             *busy_until = sent;
         }
-        let copies = if self.random.random_ratio(link.duplicated_permille.min(1000), 1000) { 2 } else { 1 };
+        let copies =
+            if self.random.random_ratio(link.duplicated_permille.min(1000), 1000) { 2 } else { 1 };
         for _ in 0..copies {
             if link.delay_max.is_zero() && sent == now {
                 self.deliver(to, packet);

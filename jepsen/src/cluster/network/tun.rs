@@ -30,7 +30,11 @@ struct Request {
 /// Creates the device in the calling thread's namespace, with this address in a /24. Each read or write of the file is
 /// a packet, and does not block.
 pub(super) fn open(address: [u8; 4]) -> Result<File> {
-    let file = OpenOptions::new().read(true).write(true).open("/dev/net/tun").context("opening /dev/net/tun")?;
+    let file = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .open("/dev/net/tun")
+        .context("opening /dev/net/tun")?;
     attach(&file).context("making a tun device")?;
     fcntl_setfl(&file, fcntl_getfl(&file)? | OFlags::NONBLOCK)?;
     let [a, b, c, d] = address;
@@ -44,6 +48,8 @@ fn attach(file: &File) -> Result<()> {
     let mut request = Request { name: [0; 16], flags: FLAGS, rest: [0; 22] };
     request.name[..NAME.len()].copy_from_slice(NAME.as_bytes());
     // SAFETY: TUNSETIFF reads and writes one `struct ifreq`, 40 bytes, which `Request` is.
-    unsafe { rustix::ioctl::ioctl(file.as_fd(), Updater::<TUNSETIFF, Request>::new(&mut request)) }?;
+    unsafe {
+        rustix::ioctl::ioctl(file.as_fd(), Updater::<TUNSETIFF, Request>::new(&mut request))
+    }?;
     Ok(())
 }

@@ -31,13 +31,20 @@ pub static NEMESIS: Nemesis = Nemesis {
     lasts_ms: (2500, 4000),
     draw: |random, masters| {
         let target = Target::draw(random, masters, false);
-        let circumstance = [Circumstance::Calm, Circumstance::Blackout, Circumstance::Join][random.random_range(0..3)];
-        Box::new(DiskLoss { target, circumstance, random: StdRng::seed_from_u64(random.random()), losses: Vec::new() })
+        let circumstance = [Circumstance::Calm, Circumstance::Blackout, Circumstance::Join]
+            [random.random_range(0..3)];
+        Box::new(DiskLoss {
+            target,
+            circumstance,
+            random: StdRng::seed_from_u64(random.random()),
+            losses: Vec::new(),
+        })
     },
 };
 
 /// What a deletion leaves of a data directory.
-const REMAINS: [&[&str]; 6] = [&[], &["identity"], &["log"], &["state"], &["identity", "log"], &["identity", "state"]];
+const REMAINS: [&[&str]; 6] =
+    [&[], &["identity"], &["log"], &["state"], &["identity", "log"], &["identity", "state"]];
 /// A join takes about this long, so the loss meets any of its steps.
 const JOIN_MS: u64 = 1500;
 
@@ -95,7 +102,9 @@ impl DiskLoss {
     fn stopped(&self, round: &Round) -> BTreeSet<usize> {
         match self.circumstance {
             Circumstance::Blackout => (0..round.cluster.masters()).collect(),
-            Circumstance::Calm | Circumstance::Join => self.losses.iter().map(|(index, _)| *index).collect(),
+            Circumstance::Calm | Circumstance::Join => {
+                self.losses.iter().map(|(index, _)| *index).collect()
+            }
         }
     }
 
@@ -119,7 +128,8 @@ impl DiskLoss {
 /// Copies the data of one master after the other, each as a fault of its own.
 async fn keep_copies(round: &Round) -> Result<()> {
     for index in 0..round.cluster.masters() {
-        let impact = Impact::down(format!("copy the disk of {}", cluster::name(index)), [index].into());
+        let impact =
+            Impact::down(format!("copy the disk of {}", cluster::name(index)), [index].into());
         let number = round.faults.begin(NEMESIS.name, impact, round.recorder.now());
         keep_copy(round, index).await?;
         round.faults.end(number, round.recorder.now());
@@ -135,7 +145,9 @@ impl Fault for DiskLoss {
         async {
             let mut text = format!("disk loss, {:?}", self.circumstance);
             for index in self.target.resolve_if_all_vote(round).await {
-                let loss = match self.circumstance != Circumstance::Blackout && self.random.random_bool(0.5) {
+                let loss = match self.circumstance != Circumstance::Blackout
+                    && self.random.random_bool(0.5)
+                {
                     true => Loss::Restored,
                     false => Loss::AllBut(REMAINS[self.random.random_range(0..REMAINS.len())]),
                 };
@@ -157,7 +169,8 @@ impl Fault for DiskLoss {
     fn end<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Result<()>> {
         async {
             let is_restored = self.losses.iter().any(|(_, loss)| matches!(loss, Loss::Restored));
-            let no_network_fault = if is_restored { Some(round.network.lock().await) } else { None };
+            let no_network_fault =
+                if is_restored { Some(round.network.lock().await) } else { None };
             if self.circumstance == Circumstance::Join {
                 let losing = async {
                     let delay = Duration::from_millis(self.random.random_range(0..JOIN_MS));
@@ -176,7 +189,11 @@ impl Fault for DiskLoss {
                 let _ = round.cluster.wait_ready(*index, cluster::SERVING_LIMIT).await;
             }
             drop(no_network_fault);
-            if self.circumstance == Circumstance::Join { join::dismiss(round).await } else { Ok(()) }
+            if self.circumstance == Circumstance::Join {
+                join::dismiss(round).await
+            } else {
+                Ok(())
+            }
         }
         .boxed()
     }

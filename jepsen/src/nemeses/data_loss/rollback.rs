@@ -24,7 +24,9 @@ pub static NEMESIS: Nemesis = Nemesis {
     layer: Layer::Process,
     requires: Requirement::Files,
     lasts_ms: (500, 4000),
-    draw: |random, masters| Box::new(Rollback { target: Target::draw_one(random, masters), masters: BTreeSet::new() }),
+    draw: |random, masters| {
+        Box::new(Rollback { target: Target::draw_one(random, masters), masters: BTreeSet::new() })
+    },
 };
 
 struct Rollback {
@@ -46,7 +48,10 @@ impl Fault for Rollback {
     fn prepare<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Impact> {
         async {
             self.masters = self.target.resolve_if_all_vote(round).await;
-            let impact = Impact::down(format!("disk of {} goes back", names(&self.masters)), self.masters.clone());
+            let impact = Impact::down(
+                format!("disk of {} goes back", names(&self.masters)),
+                self.masters.clone(),
+            );
             // A master that learns of the rollback while it runs exits.
             Impact { may_exit: self.masters.clone(), ..impact }
         }
@@ -104,7 +109,9 @@ mod tests {
     fn a_restored_folder_survives_a_power_failure() -> Result<()> {
         let folder = tempfile::tempdir()?;
         let mounted = Disk::mount(&folder.path().join("disk"));
-        let Ok(disk) = mounted.inspect_err(|why| tests_skip::skip(format_args!("{why:#}"))) else { return Ok(()) };
+        let Ok(disk) = mounted.inspect_err(|why| tests_skip::skip(format_args!("{why:#}"))) else {
+            return Ok(());
+        };
         let data = disk.folder().join("data");
         fs::create_dir_all(data.join("log"))?;
         fs::write(data.join("log/tail"), "earlier")?;

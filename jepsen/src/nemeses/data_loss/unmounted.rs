@@ -60,7 +60,11 @@ impl Unmounted {
         for index in self.emptied.union(&self.survivors) {
             let name = cluster::name(*index);
             let status = round.cluster.status(*index).await.unwrap_or_default();
-            ensure!(status["ready"] != true, "{name} serves, though {} have no data", names(&self.emptied));
+            ensure!(
+                status["ready"] != true,
+                "{name} serves, though {} have no data",
+                names(&self.emptied)
+            );
             ensure!(!round.cluster.data(*index).join("fenced").exists(), "{name} is fenced");
         }
         Ok(())
@@ -72,9 +76,14 @@ impl Fault for Unmounted {
         async {
             self.survivors = self.target.resolve_if_all_vote(round).await;
             if !self.survivors.is_empty() {
-                self.emptied = (0..round.cluster.masters()).filter(|index| !self.survivors.contains(index)).collect();
+                self.emptied = (0..round.cluster.masters())
+                    .filter(|index| !self.survivors.contains(index))
+                    .collect();
             }
-            Impact::down(format!("volumes of {} missing", names(&self.emptied)), &self.emptied | &self.survivors)
+            Impact::down(
+                format!("volumes of {} missing", names(&self.emptied)),
+                &self.emptied | &self.survivors,
+            )
         }
         .boxed()
     }

@@ -20,7 +20,9 @@ pub static NEMESIS: Nemesis = Nemesis {
     layer: Layer::Process,
     requires: Requirement::Nothing,
     lasts_ms: (100, 2000),
-    draw: |random, masters| Box::new(Wipe { target: Target::draw_one(random, masters), masters: BTreeSet::new() }),
+    draw: |random, masters| {
+        Box::new(Wipe { target: Target::draw_one(random, masters), masters: BTreeSet::new() })
+    },
 };
 
 struct Wipe {

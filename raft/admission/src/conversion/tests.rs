@@ -39,7 +39,12 @@ struct World {
 
 fn flags(id: u64) -> InitialFlags {
     let peers = IDS.iter().filter(|other| **other != id).map(u64::to_string).collect();
-    InitialFlags { address: id.to_string(), peers, is_listed: true, new_cluster: Some("empty".to_owned()) }
+    InitialFlags {
+        address: id.to_string(),
+        peers,
+        is_listed: true,
+        new_cluster: Some("empty".to_owned()),
+    }
 }
 
 /// Member 2 has the longest log.
@@ -53,12 +58,19 @@ fn etcd_directory(id: u64, copy: u64, snapshot: Option<u64>) -> Directory {
         stage: Stage::Recorded,
         ..Origin::default()
     };
-    Directory { store: None, origin: Some(origin), has_member_dir: true, has_lost_store: false, has_record: true }
+    Directory {
+        store: None,
+        origin: Some(origin),
+        has_member_dir: true,
+        has_lost_store: false,
+        has_record: true,
+    }
 }
 
 impl World {
     fn new(snapshot: Option<u64>) -> Self {
-        let process = |id| (id, Process { directory: etcd_directory(id, 0, snapshot), ..Process::default() });
+        let process =
+            |id| (id, Process { directory: etcd_directory(id, 0, snapshot), ..Process::default() });
         Self { members: IDS.map(process).into(), served: BTreeSet::new() }
     }
 
@@ -79,8 +91,10 @@ impl World {
 
     fn is_ready(&self, id: u64) -> bool {
         let Some(own) = self.running(id) else { return false };
-        let votes =
-            |id: &u64| self.running(*id).is_some_and(|store| store.cluster == own.cluster && store.member == *id);
+        let votes = |id: &u64| {
+            self.running(*id)
+                .is_some_and(|store| store.cluster == own.cluster && store.member == *id)
+        };
         IDS.into_iter().filter(votes).count() >= 2
     }
 
@@ -90,21 +104,29 @@ impl World {
         if let Some(store) = self.running(id) {
             let has_served = |id| self.served.contains(&(store.cluster.clone(), id));
             if has_served(id) {
-                members.extend(
-                    IDS.map(|id| ListedMember {
-                        address: id.to_string(),
-                        unstarted_id: (!has_served(id)).then_some(id),
-                    }),
-                );
+                members.extend(IDS.map(|id| ListedMember {
+                    address: id.to_string(),
+                    unstarted_id: (!has_served(id)).then_some(id),
+                }));
             }
         }
-        PeerState { origin, cluster: store.map(|store| store.cluster), members, is_ready: self.is_ready(id) }
+        PeerState {
+            origin,
+            cluster: store.map(|store| store.cluster),
+            members,
+            is_ready: self.is_ready(id),
+        }
     }
 
     fn decide(&self, id: u64, unreachable: &[u64]) -> Decision {
-        let answer = |other| if unreachable.contains(&other) { Err(String::new()) } else { Ok(self.answer(other)) };
-        let answers =
-            IDS.into_iter().filter(|other| *other != id).map(|other| (other.to_string(), answer(other))).collect();
+        let answer = |other| {
+            if unreachable.contains(&other) { Err(String::new()) } else { Ok(self.answer(other)) }
+        };
+        let answers = IDS
+            .into_iter()
+            .filter(|other| *other != id)
+            .map(|other| (other.to_string(), answer(other)))
+            .collect();
         decide(&flags(id), &self.members[&id].directory, &answers)
     }
 
@@ -116,7 +138,9 @@ impl World {
         match (decision, origin) {
             (Decision::Wait(_), _) => {}
             (Decision::Vote(vote), Some(origin)) => origin.vote = Some(vote),
-            (Decision::Convert { plan, .. }, Some(origin)) if origin.plan.as_ref() != Some(&plan) => {
+            (Decision::Convert { plan, .. }, Some(origin))
+                if origin.plan.as_ref() != Some(&plan) =>
+            {
                 origin.plan = Some(plan)
             }
             (Decision::Convert { plan, .. }, Some(origin)) => {
@@ -126,8 +150,8 @@ impl World {
             }
             (Decision::Open(cluster) | Decision::Join(cluster), origin) => {
                 if let Some(origin) = origin {
-                    let is_converted =
-                        store.is_some() && origin.plan.as_ref().is_some_and(|plan| origin.cluster(plan) == cluster);
+                    let is_converted = store.is_some()
+                        && origin.plan.as_ref().is_some_and(|plan| origin.cluster(plan) == cluster);
                     assert!(
                         origin.snapshot.is_none() || origin.stage > Stage::Recorded || is_converted,
                         "a restore is dropped: {self:?}"
@@ -149,10 +173,19 @@ impl World {
     }
 
     fn check_conversion(&self, origin: &Origin, plan: &Plan, cluster: &str) {
-        assert!(!self.served.contains(&(cluster.to_owned(), origin.member_id)), "a voter forgets its log: {self:?}");
-        assert!(origin.snapshot.is_some() || plan.source.0 == 2, "the longest log is dropped: {self:?}");
+        assert!(
+            !self.served.contains(&(cluster.to_owned(), origin.member_id)),
+            "a voter forgets its log: {self:?}"
+        );
+        assert!(
+            origin.snapshot.is_some() || plan.source.0 == 2,
+            "the longest log is dropped: {self:?}"
+        );
         for other in self.members.values().filter_map(|member| member.directory.origin.as_ref()) {
-            assert!(other.key() != plan.source || other.snapshot == origin.snapshot, "stores differ: {self:?}");
+            assert!(
+                other.key() != plan.source || other.snapshot == origin.snapshot,
+                "stores differ: {self:?}"
+            );
         }
     }
 
@@ -165,7 +198,8 @@ impl World {
             Fault::RollBack => etcd_directory(id, faults, None),
             Fault::Restore(snapshot) => {
                 let mut restored = etcd_directory(id, faults, Some(snapshot));
-                restored.origin.as_mut().unwrap().replaces = old.store.as_ref().map(|store| store.cluster.clone());
+                restored.origin.as_mut().unwrap().replaces =
+                    old.store.as_ref().map(|store| store.cluster.clone());
                 Directory { store: old.store, ..restored }
             }
         };
@@ -188,16 +222,25 @@ impl World {
                 add(&|next| next.process(id).pending = None);
             } else if member.is_running {
                 add(&|next| next.process(id).is_running = false);
-                if member.directory.origin.as_ref().is_some_and(|origin| origin.may_set_aside(&self.answer(id).members))
+                if member
+                    .directory
+                    .origin
+                    .as_ref()
+                    .is_some_and(|origin| origin.may_set_aside(&self.answer(id).members))
                 {
-                    add(&|next| next.process(id).directory.origin.as_mut().unwrap().stage = Stage::SetAside);
+                    add(&|next| {
+                        next.process(id).directory.origin.as_mut().unwrap().stage = Stage::SetAside
+                    });
                 }
             } else {
-                let decisions: HashSet<_> = [&[1][..], &[2], &[3], &IDS].map(|silent| self.decide(id, silent)).into();
+                let decisions: HashSet<_> =
+                    [&[1][..], &[2], &[3], &IDS].map(|silent| self.decide(id, silent)).into();
                 for decision in decisions {
                     match decision {
                         Decision::Wait(_) => {}
-                        _ if has_delays => add(&|next| next.process(id).pending = Some(decision.clone())),
+                        _ if has_delays => {
+                            add(&|next| next.process(id).pending = Some(decision.clone()))
+                        }
                         _ => add(&|next| next.carry_out(id, decision.clone())),
                     }
                 }
@@ -215,7 +258,8 @@ impl World {
         let up = || IDS.into_iter().filter(|id| !down.contains(id));
         (0..FAIR_ROUNDS).any(|_| {
             for id in up() {
-                let decision = self.process(id).pending.take().unwrap_or_else(|| self.decide(id, down));
+                let decision =
+                    self.process(id).pending.take().unwrap_or_else(|| self.decide(id, down));
                 self.carry_out(id, decision);
             }
             up().all(|id| self.is_ready(id))
@@ -230,7 +274,8 @@ fn search(first: World, faults: &[Fault], faults_max: u64, has_delays: bool, che
     let mut unexplored = vec![first];
     while let Some(world) = unexplored.pop() {
         check(&world);
-        let next = world.successors(if world.faults() < faults_max { faults } else { &[] }, has_delays);
+        let next =
+            world.successors(if world.faults() < faults_max { faults } else { &[] }, has_delays);
         unexplored.extend(next.into_iter().filter(|next| seen.insert(hasher.hash_one(next))));
     }
     eprintln!("{} states", seen.len());
@@ -276,7 +321,8 @@ fn one_restored_member_neither_joins_nor_founds() {
 fn a_restored_majority_serves_without_the_third_member() {
     for snapshot in [None, Some(1)] {
         search(World::serving(snapshot), &[Fault::Restore(1)], 2, true, |world| {
-            let others: Vec<u64> = IDS.into_iter().filter(|id| world.members[id].faults == 0).collect();
+            let others: Vec<u64> =
+                IDS.into_iter().filter(|id| world.members[id].faults == 0).collect();
             assert!(others.len() > 1 || world.clone().comes_to_serve(&others), "stuck: {world:?}");
         });
     }
@@ -300,7 +346,8 @@ fn new_etcd_data_beside_a_store_must_be_a_restore() {
 
 #[test]
 fn a_founder_that_lost_its_store_founds_nothing() {
-    let directory = Directory { has_member_dir: true, has_lost_store: true, ..Directory::default() };
+    let directory =
+        Directory { has_member_dir: true, has_lost_store: true, ..Directory::default() };
     let alone = InitialFlags { peers: Vec::new(), ..flags(1) };
     assert_eq!(decide(&alone, &directory, &Answers::new()), Decision::Refuse(Refusal::StoreLost));
     let empty = flags(1).peers.into_iter().map(|peer| (peer, Ok(PeerState::default()))).collect();

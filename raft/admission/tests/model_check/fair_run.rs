@@ -27,8 +27,12 @@ impl Cluster {
             // A change that is not committed yet needs its quorum too. A learner with the latest log votes for nobody, and
             // cannot campaign. Both limits are Raft's own.
             let is_majority = |machines: Set| {
-                let logs = elements(machines).map(|at| &world[at].disk.log).filter(|log| end(log) > end(acknowledged));
-                logs.map(|log| membership(log)).chain([latest]).all(|members| members.is_quorum(world.ids(machines)))
+                let logs = elements(machines)
+                    .map(|at| &world[at].disk.log)
+                    .filter(|log| end(log) > end(acknowledged));
+                logs.map(|log| membership(log))
+                    .chain([latest])
+                    .all(|members| members.is_quorum(world.ids(machines)))
                     && elements(machines)
                         .map(|at| (end(&world[at].disk.log), world[at].is_eligible()))
                         .max()
@@ -36,7 +40,8 @@ impl Cluster {
             };
             let sound = set_of(elements(self.machines & !world.unsound).filter(is_member));
             let is_smallest = |machines: &Set| {
-                is_majority(*machines) && elements(*machines).all(|at| !is_majority(machines & !(1 << at)))
+                is_majority(*machines)
+                    && elements(*machines).all(|at| !is_majority(machines & !(1 << at)))
             };
             let is_repairable = is_majority(sound) && world.acknowledged[1].is_empty();
             subsets(sound).filter(is_smallest).all(|machines| self.serves(world, machines))
@@ -45,7 +50,8 @@ impl Cluster {
     }
 
     fn serves(&self, world: &World, among: Set) -> bool {
-        let mut world = World { budget: Budget { entries: u8::MAX, ..Budget::default() }, ..world.clone() };
+        let mut world =
+            World { budget: Budget { entries: u8::MAX, ..Budget::default() }, ..world.clone() };
         world.copy.take_if(|copy| copy.disk.is_some() || !has(among, copy.machine));
         world.unsound &= among;
         for silent in (0..MACHINES).filter(|at| !has(among, *at)) {
@@ -67,7 +73,9 @@ impl Cluster {
     /// Every machine takes its next steps. Returns whether all have committed a new entry after those that were acknowledged.
     pub fn round(&self, world: &mut World, among: Set) -> bool {
         for at in elements(among) {
-            let stage = |world: &World| world[at].process.as_ref().map(|process| process.admission.stage().clone());
+            let stage = |world: &World| {
+                world[at].process.as_ref().map(|process| process.admission.stage().clone())
+            };
             let before = stage(world);
             for event in self.start_events(world, at, among) {
                 if stage(world) == before {
@@ -82,9 +90,12 @@ impl Cluster {
                 && set_of(world.listeners(at)) & among & !world.followers(at) == 0
         };
         if !elements(among).any(|at| is_followed(world, at)) {
-            let candidates = elements(among)
-                .filter(|at| world.may_campaign(*at) && world.has_quorum(*at, world.electors(*at) & among));
-            if let Some(best) = candidates.max_by_key(|at| (end(&world[*at].disk.log), MACHINES - at)) {
+            let candidates = elements(among).filter(|at| {
+                world.may_campaign(*at) && world.has_quorum(*at, world.electors(*at) & among)
+            });
+            if let Some(best) =
+                candidates.max_by_key(|at| (end(&world[*at].disk.log), MACHINES - at))
+            {
                 // Answers tell a candidate of higher terms.
                 world[best].disk.vote = elements(among).map(|at| world[at].vote()).max();
                 world.elect(best, world.electors(best) & among);
@@ -102,8 +113,12 @@ impl Cluster {
         let followers = world.followers(leader) & among;
         world.append(leader, followers, world[leader].membership());
 
-        let has_left =
-            |at: u8| world[at].process.as_ref().is_some_and(|process| *process.admission.stage() == Stage::Out);
+        let has_left = |at: u8| {
+            world[at]
+                .process
+                .as_ref()
+                .is_some_and(|process| *process.admission.stage() == Stage::Out)
+        };
         world.violation.is_none() && elements(among & !followers & !(1 << leader)).all(has_left)
     }
 }

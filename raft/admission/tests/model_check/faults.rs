@@ -37,16 +37,24 @@ impl World {
         if self.copy.as_ref().is_some_and(|copy| copy.disk.is_none() && has(copy.witnesses, at)) {
             return false;
         }
-        let has_other_trace = (0..MACHINES).any(|other| other != at && !self[other].disk.log.is_empty());
-        let may_lose = self.budget.losses > 0 && (has_other_trace || self.acknowledged[0].is_empty());
+        let has_other_trace =
+            (0..MACHINES).any(|other| other != at && !self[other].disk.log.is_empty());
+        let may_lose =
+            self.budget.losses > 0 && (has_other_trace || self.acknowledged[0].is_empty());
         match fault {
             Fault::Crash => self.budget.crashes > 0 && machine.process.is_some(),
             Fault::Empty => may_lose && machine.disk.birth != 0 && !self.is_last_trace(at),
-            Fault::DeleteLog | Fault::Damage => may_lose && !has(self.unsound, at) && !machine.disk.log.is_empty(),
-            Fault::CopyDisk => self.budget.copies > 0 && self.copy.is_none() && machine.disk.birth != 0,
+            Fault::DeleteLog | Fault::Damage => {
+                may_lose && !has(self.unsound, at) && !machine.disk.log.is_empty()
+            }
+            Fault::CopyDisk => {
+                self.budget.copies > 0 && self.copy.is_none() && machine.disk.birth != 0
+            }
             Fault::PutCopyBack => self.copy.as_ref().is_some_and(|copy| {
-                let is_covered = |old: &Directory| !copy.is_unwitnessed || self.is_behind_list(at, old);
-                copy.machine == at && copy.disk.as_ref().is_some_and(|old| *old != machine.disk && is_covered(old))
+                let is_covered =
+                    |old: &Directory| !copy.is_unwitnessed || self.is_behind_list(at, old);
+                copy.machine == at
+                    && copy.disk.as_ref().is_some_and(|old| *old != machine.disk && is_covered(old))
             }),
             Fault::RestoreBackup => self.budget.backups > 0 && at == 0,
         }
@@ -62,7 +70,9 @@ impl World {
 
     fn is_behind_list(&self, at: u8, old: &Directory) -> bool {
         let list = &self[at].list;
-        list.peers != 0 && list.owner == (old.id, old.birth) && position(end(&old.log)).lacks(position(list.stored))
+        list.peers != 0
+            && list.owner == (old.id, old.birth)
+            && position(end(&old.log)).lacks(position(list.stored))
     }
 
     pub fn inflict(&mut self, fault: Fault, at: u8) {
@@ -70,13 +80,19 @@ impl World {
             Fault::CopyDisk => {
                 self.budget.copies -= 1;
                 let disk = Some(self[at].disk.clone());
-                self.copy = Some(DiskCopy { machine: at, disk, witnesses: 0, is_unwitnessed: has(self.unsound, at) });
+                self.copy = Some(DiskCopy {
+                    machine: at,
+                    disk,
+                    witnesses: 0,
+                    is_unwitnessed: has(self.unsound, at),
+                });
                 return;
             }
             Fault::Crash => self.budget.crashes -= 1,
             Fault::Empty => self[at].disk = Directory::default(),
             Fault::DeleteLog => {
-                self[at].disk = Directory { vote: None, log: Vec::new(), committed: 0, ..self[at].disk };
+                self[at].disk =
+                    Directory { vote: None, log: Vec::new(), committed: 0, ..self[at].disk };
                 // As in a list of 0.3.0. A position would reveal the loss by itself.
                 self[at].list.stored = Default::default();
             }
@@ -90,11 +106,18 @@ impl World {
                     membership: Membership::founded([0, BACKUP_BIRTH, 0, 0], 1),
                 }];
                 self.acknowledged[1].clone_from(&log);
-                self[at].disk = Directory { id: 1, birth: BACKUP_BIRTH, log, committed: 1, ..Directory::default() };
+                self[at].disk = Directory {
+                    id: 1,
+                    birth: BACKUP_BIRTH,
+                    log,
+                    committed: 1,
+                    ..Directory::default()
+                };
                 self[at].list = MemberList::default();
             }
         }
-        self.budget.losses -= u8::from(matches!(fault, Fault::Empty | Fault::DeleteLog | Fault::Damage));
+        self.budget.losses -=
+            u8::from(matches!(fault, Fault::Empty | Fault::DeleteLog | Fault::Damage));
         self.unsound |= u8::from(!matches!(fault, Fault::Crash | Fault::RestoreBackup)) << at;
         self.end_process(at);
     }

@@ -76,7 +76,11 @@ impl Membership {
     }
 
     pub fn birth(&self, id: u8) -> u8 {
-        if has(self.members, id) { self.births.get(usize::from(id)).copied().unwrap_or(0) } else { 0 }
+        if has(self.members, id) {
+            self.births.get(usize::from(id)).copied().unwrap_or(0)
+        } else {
+            0
+        }
     }
 }
 

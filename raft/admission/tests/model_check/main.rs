@@ -84,18 +84,30 @@ impl Scenario {
             live: Default::default(),
         };
         let mut world = World { homes: [0, 0, 1, 2, 0, 0, 0, 0], ..World::default() };
-        assert!(self.serving == 0 || (0..20).any(|_| cluster.round(&mut world, set_of(0..self.serving))));
+        assert!(
+            self.serving == 0
+                || (0..20).any(|_| cluster.round(&mut world, set_of(0..self.serving)))
+        );
 
         let is_long = std::env::var_os("TRIREME_TEST_LARGE_MODEL").is_some() && without.is_empty();
-        let [elections, entries, crashes, losses, copies, backups] = self.bounds[usize::from(is_long)];
-        cluster.start = World { budget: Budget { elections, entries, crashes, losses, copies, backups }, ..world };
+        let [elections, entries, crashes, losses, copies, backups] =
+            self.bounds[usize::from(is_long)];
+        cluster.start = World {
+            budget: Budget { elections, entries, crashes, losses, copies, backups },
+            ..world
+        };
         cluster.rules.retain(|rule| rule.name != without);
         cluster
     }
 
     /// A property that fails without this rule, and events that show it.
     fn counterexample(&self, without: &str) -> Option<(&'static str, Vec<(u8, Event)>)> {
-        let checker = self.model(without).checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
+        let checker = self
+            .model(without)
+            .checker()
+            .finish_when(HasDiscoveries::AnyFailures)
+            .spawn_bfs()
+            .join();
         eprintln!("{}: {} states", self.name, checker.unique_state_count());
         checker
             .discoveries()
@@ -107,7 +119,8 @@ impl Scenario {
 
 #[test]
 fn the_guarantees_hold_in_every_order_of_events() {
-    let found = SCENARIOS.iter().filter_map(|scenario| Some((scenario.name, scenario.counterexample("")?)));
+    let found =
+        SCENARIOS.iter().filter_map(|scenario| Some((scenario.name, scenario.counterexample("")?)));
     assert_eq!(found.collect::<Vec<_>>(), []);
 }
 
@@ -117,14 +130,22 @@ fn every_rule_is_needed() {
     let is_needed = |(rule, evidence): &(&str, Evidence)| match evidence {
         Evidence::Test(name) => {
             let mut tests = include_str!("../../src/tests.rs").split("#[test]");
-            tests.any(|test| test.contains(&format!("fn {name}()")) && test.contains(&format!("needs(\"{rule}\"")))
+            tests.any(|test| {
+                test.contains(&format!("fn {name}()"))
+                    && test.contains(&format!("needs(\"{rule}\""))
+            })
         }
         Evidence::Scenario(name) => {
-            let found = SCENARIOS.iter().find(|scenario| scenario.name == *name).unwrap().counterexample(rule);
+            let found = SCENARIOS
+                .iter()
+                .find(|scenario| scenario.name == *name)
+                .unwrap()
+                .counterexample(rule);
             eprintln!("without {rule}: {found:?}");
             found.is_some()
         }
     };
-    let needless: Vec<&str> = EVIDENCE.iter().filter(|row| !is_needed(row)).map(|(rule, _)| *rule).collect();
+    let needless: Vec<&str> =
+        EVIDENCE.iter().filter(|row| !is_needed(row)).map(|(rule, _)| *rule).collect();
     assert!(needless.is_empty(), "{needless:?}");
 }

@@ -53,12 +53,19 @@ impl Cluster {
 
         let log = world.log(at);
         let questions = process.admission.questions(&log);
-        events.extend(elements(among).filter(|to| questions.contains(to)).map(|to| Event::Ask { to }));
+        events.extend(
+            elements(among).filter(|to| questions.contains(to)).map(|to| Event::Ask { to }),
+        );
         let is_timed = process.admission.is_timer_running(&log);
-        let is_called = || elements(among).any(|from| world.may_campaign(from) && world.addresses(from, at));
+        let is_called =
+            || elements(among).any(|from| world.may_campaign(from) && world.addresses(from, at));
         match self.decision(world, at) {
-            Some(Decision::Wait(Wait::Contact(_))) if is_called() => events.push(Event::HearRequest),
-            Some(Decision::Wait(Wait::Callers | Wait::Witnesses(_))) if is_timed && !world.awaits_witnesses(at) => {
+            Some(Decision::Wait(Wait::Contact(_))) if is_called() => {
+                events.push(Event::HearRequest)
+            }
+            Some(Decision::Wait(Wait::Callers | Wait::Witnesses(_)))
+                if is_timed && !world.awaits_witnesses(at) =>
+            {
                 events.push(Event::TimeOut);
             }
             _ => {}
@@ -68,18 +75,25 @@ impl Cluster {
 
     /// The joins, elections and entries that are possible among these machines. Those that reach most come last.
     pub fn raft_events(&self, world: &World, at: u8, among: Set) -> Vec<Event> {
-        let quorums = |of: u8, others: Set| subsets(others & among).filter(move |some| world.has_quorum(of, *some));
+        let quorums = |of: u8, others: Set| {
+            subsets(others & among).filter(move |some| world.has_quorum(of, *some))
+        };
         let mut events = Vec::new();
-        if world.may_campaign(at) && !(world[at].leads() && world.followers(at) == set_of(world.listeners(at))) {
+        if world.may_campaign(at)
+            && !(world[at].leads() && world.followers(at) == set_of(world.listeners(at)))
+        {
             events.extend(quorums(at, world.electors(at)).map(|voters| Event::Elect { voters }));
         }
         if world[at].leads() {
-            events.extend(subsets(world.followers(at) & among).map(|followers| Event::Append { followers }));
+            events.extend(
+                subsets(world.followers(at) & among).map(|followers| Event::Append { followers }),
+            );
         }
         if !world[at].is_admitted() && matches!(self.decision(world, at), Some(Decision::Join(_))) {
             for leader in elements(among).filter(|leader| world[*leader].leads()) {
                 events.extend(
-                    quorums(leader, world.followers(leader)).map(|followers| Event::Join { leader, followers }),
+                    quorums(leader, world.followers(leader))
+                        .map(|followers| Event::Join { leader, followers }),
                 );
             }
         }
@@ -96,7 +110,9 @@ impl Cluster {
             Event::WriteFirstEntry => return world.write_first_entry(at),
             Event::Join { leader, followers } => return world.join(at, leader, followers),
             Event::Elect { voters } => return world.elect(at, voters),
-            Event::Append { followers } => return world.append(at, followers, world.next_membership(at, self.leaving)),
+            Event::Append { followers } => {
+                return world.append(at, followers, world.next_membership(at, self.leaving));
+            }
             Event::Fault(fault) => return world.inflict(fault, at),
         }
         self.decide(world, at);
@@ -115,7 +131,9 @@ impl Model for Cluster {
         for at in elements(self.machines) {
             let mut events = self.start_events(world, at, self.machines);
             events.extend(self.raft_events(world, at, self.machines));
-            events.extend(Fault::ALL.into_iter().filter(|fault| world.allows(*fault, at)).map(Event::Fault));
+            events.extend(
+                Fault::ALL.into_iter().filter(|fault| world.allows(*fault, at)).map(Event::Fault),
+            );
             actions.extend(events.into_iter().map(|event| (at, event)));
         }
     }
@@ -124,7 +142,9 @@ impl Model for Cluster {
         let mut budget = world.budget;
         match event {
             Event::Elect { .. } => budget.elections = budget.elections.checked_sub(1)?,
-            Event::Append { .. } | Event::Join { .. } => budget.entries = budget.entries.checked_sub(1)?,
+            Event::Append { .. } | Event::Join { .. } => {
+                budget.entries = budget.entries.checked_sub(1)?
+            }
             _ => {}
         }
         let mut next = World { budget, ..world.clone() };
@@ -134,14 +154,19 @@ impl Model for Cluster {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("one founding", |_, world: &World| world.violation != Some(Violation::SecondFounding)),
-            Property::always("no write is lost", |_, world: &World| world.violation != Some(Violation::LostWrite)),
+            Property::always("one founding", |_, world: &World| {
+                world.violation != Some(Violation::SecondFounding)
+            }),
+            Property::always("no write is lost", |_, world: &World| {
+                world.violation != Some(Violation::LostWrite)
+            }),
             Property::always("no sound member is fenced", |_, world: &World| {
                 world.violation != Some(Violation::SoundMemberFenced)
             }),
-            Property::always("a connected majority serves all writes", |cluster: &Self, world: &World| {
-                world.violation.is_some() || cluster.is_live(world)
-            }),
+            Property::always(
+                "a connected majority serves all writes",
+                |cluster: &Self, world: &World| world.violation.is_some() || cluster.is_live(world),
+            ),
         ]
     }
 }

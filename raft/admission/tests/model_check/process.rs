@@ -1,10 +1,13 @@
 //! A process: the steps of its start and its questions. This does for the model what `raft/node/src/admission` does for the product.
 
 use raft_admission::{
-    Admission, Birth, Decision, Disk, Log, Loss, MemberId, Position, Reply, Settings, Stage, Testimony,
+    Admission, Birth, Decision, Disk, Log, Loss, MemberId, Position, Reply, Settings, Stage,
+    Testimony,
 };
 
-use crate::log::{Entry, Membership, Set, ballot, birth, elements, end, has, member_id, membership, position};
+use crate::log::{
+    Entry, Membership, Set, ballot, birth, elements, end, has, member_id, membership, position,
+};
 use crate::model::Cluster;
 use crate::world::{Directory, Process, Violation, World};
 
@@ -84,8 +87,13 @@ impl Cluster {
             damage: machine.disk.is_fenced.then(String::new),
         };
         let admission = Admission::new(settings, disk);
-        world[at].process =
-            Some(Process { admission, runs_raft: false, founding: None, leads: false, stored: Default::default() });
+        world[at].process = Some(Process {
+            admission,
+            runs_raft: false,
+            founding: None,
+            leads: false,
+            stored: Default::default(),
+        });
     }
 
     /// One question and its reply.
@@ -123,7 +131,10 @@ impl Cluster {
             ..Testimony::default()
         };
         // No rule for a process without an id reads the rest, which would only multiply the states.
-        if matches!(world[at].process.as_ref()?.admission.stage(), Stage::Checking | Stage::Admitted) {
+        if matches!(
+            world[at].process.as_ref()?.admission.stage(),
+            Stage::Checking | Stage::Admitted
+        ) {
             let log = world.log(to);
             testimony = Testimony {
                 id: member_id(peer.disk.id),
@@ -158,15 +169,19 @@ impl Cluster {
                     if !has(world.unsound, at) {
                         world.violation = Some(Violation::SoundMemberFenced);
                     }
-                    world[at].disk.is_fenced |= !matches!(loss, Loss::LogDeleted | Loss::BehindList);
+                    world[at].disk.is_fenced |=
+                        !matches!(loss, Loss::LogDeleted | Loss::BehindList);
                     world.copy.take_if(|copy| copy.machine == at && copy.disk.is_none());
                     if runs_raft {
                         return world.end_process(at);
                     }
                 }
                 Decision::GiveUp(_) => return world.end_process(at),
-                Decision::AskAgain(_) | Decision::Resume(_) | Decision::Begin(_) | Decision::Leave | Decision::Stay => {
-                }
+                Decision::AskAgain(_)
+                | Decision::Resume(_)
+                | Decision::Begin(_)
+                | Decision::Leave
+                | Decision::Stay => {}
             }
             world[at].process().admission.advance(&decision);
             if decision == Decision::Stay {

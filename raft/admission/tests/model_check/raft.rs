@@ -33,7 +33,8 @@ impl World {
     /// The machines that would vote for a candidate.
     pub fn electors(&self, candidate: u8) -> Set {
         let own = &self[candidate];
-        let voters = self.listeners(candidate).filter(|to| own.membership().is_voter(self[*to].disk.id));
+        let voters =
+            self.listeners(candidate).filter(|to| own.membership().is_voter(self[*to].disk.id));
         set_of(voters.filter(|to| end(&self[*to].disk.log) <= end(&own.disk.log)))
     }
 
@@ -49,7 +50,9 @@ impl World {
     /// The candidate takes the lowest term that these voters accept.
     pub fn elect(&mut self, candidate: u8, voters: Set) {
         let id = self[candidate].disk.id;
-        let needed = elements(voters).map(|voter| self[voter].vote()).map(|(term, other)| term + u8::from(other > id));
+        let needed = elements(voters)
+            .map(|voter| self[voter].vote())
+            .map(|(term, other)| term + u8::from(other > id));
         let vote = (needed.fold(self[candidate].vote().0 + 1, u8::max), id);
         let all = voters | (1 << candidate);
         for machine in elements(all) {
@@ -73,10 +76,14 @@ impl World {
             return next;
         }
 
-        let is_replaced = |id: u8| elements(next.members).any(|new| new > id && self.home(new) == self.home(id));
+        let is_replaced =
+            |id: u8| elements(next.members).any(|new| new > id && self.home(new) == self.home(id));
         let wanted = set_of(elements(next.members & !leaving).filter(|id| !is_replaced(*id)));
         let learners = wanted & !next.voters[0];
-        if wanted.count_ones() == 3 && has(wanted, own.disk.id) && learners & !self.ids(self.followers(leader)) == 0 {
+        if wanted.count_ones() == 3
+            && has(wanted, own.disk.id)
+            && learners & !self.ids(self.followers(leader)) == 0
+        {
             next.voters[1] = wanted;
         }
         next
@@ -109,7 +116,8 @@ impl World {
 
     fn commit(&mut self, leader: u8, holders: Set, log: Vec<Entry>) {
         let latest = membership(&log);
-        let changed = log.iter().rposition(|entry| entry.membership != latest).map_or(0, |before| before + 1);
+        let changed =
+            log.iter().rposition(|entry| entry.membership != latest).map_or(0, |before| before + 1);
         let homes = set_of(elements(latest.members).map(|id| self.home(id)));
         self[leader].process().leads = latest.is_voter(self[leader].disk.id);
         let mut stored = self[leader].process().stored;

@@ -54,7 +54,9 @@ impl Machine {
     }
 
     pub fn is_admitted(&self) -> bool {
-        self.process.as_ref().is_some_and(|process| process.runs_raft && *process.admission.stage() == Stage::Admitted)
+        self.process.as_ref().is_some_and(|process| {
+            process.runs_raft && *process.admission.stage() == Stage::Admitted
+        })
     }
 
     pub fn leads(&self) -> bool {

@@ -31,7 +31,9 @@ const VERSION: u32 = 2;
 
 /// FNV-1a, 64 bits: the checksum of the meta data.
 fn fnv(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
+    })
 }
 
 fn u16_at(bytes: &[u8], at: usize) -> Option<u16> {

@@ -1,7 +1,8 @@
 //! Reading buckets of a bbolt file. Nothing in the file is trusted: offsets, counts and depths are checked.
 
 use super::{
-    BRANCH, BUCKET_HEAD, ELEMENT, IS_BUCKET, LEAF, MAGIC, META, PAGE_HEAD, VERSION, fnv, u16_at, u32_at, u64_at,
+    BRANCH, BUCKET_HEAD, ELEMENT, IS_BUCKET, LEAF, MAGIC, META, PAGE_HEAD, VERSION, fnv, u16_at,
+    u32_at, u64_at,
 };
 use crate::Error;
 
@@ -55,8 +56,9 @@ impl Meta {
     fn read<F: ReadAt + ?Sized>(file: &F, offset: u64) -> Option<Self> {
         let mut bytes = [0; META];
         file.read_at(offset + PAGE_HEAD as u64, &mut bytes).ok()?;
-        let valid =
-            u32_at(&bytes, 0)? == MAGIC && u32_at(&bytes, 4)? == VERSION && u64_at(&bytes, 56)? == fnv(&bytes[..56]);
+        let valid = u32_at(&bytes, 0)? == MAGIC
+            && u32_at(&bytes, 4)? == VERSION
+            && u64_at(&bytes, 56)? == fnv(&bytes[..56]);
         let page_size = u32_at(&bytes, 8)?;
         let plausible = page_size.is_power_of_two() && (512..=1 << 20).contains(&page_size);
         (valid && plausible).then_some(Self {
@@ -87,7 +89,8 @@ impl<'a, F: ReadAt + ?Sized> Database<'a, F> {
             None => (9..=20).find_map(|bits| Meta::read(file, 1 << bits)),
         };
         let newest = [first, second].into_iter().flatten().max_by_key(|meta| meta.transaction);
-        let meta = newest.ok_or_else(|| damaged(0, "neither of the database's meta pages is sound"))?;
+        let meta =
+            newest.ok_or_else(|| damaged(0, "neither of the database's meta pages is sound"))?;
         let page_size = u64::from(meta.page_size);
         if meta.pages.checked_mul(page_size).is_none_or(|bytes| bytes > length) {
             return Err(Error::CutShort { at: length });
@@ -115,7 +118,13 @@ impl<'a, F: ReadAt + ?Sized> Database<'a, F> {
             _ => Err(damaged(at, "a bucket in a bucket")),
         };
         match u64_at(&bucket, 0).ok_or_else(|| damaged(at, "a bucket without a head"))? {
-            0 => self.page(at, bucket.get(BUCKET_HEAD..).unwrap_or_default(), 0, unread, &mut entries)?,
+            0 => self.page(
+                at,
+                bucket.get(BUCKET_HEAD..).unwrap_or_default(),
+                0,
+                unread,
+                &mut entries,
+            )?,
             root => self.tree(root, DEPTH_MAX, unread, &mut entries)?,
         }
         Ok(true)
@@ -123,7 +132,13 @@ impl<'a, F: ReadAt + ?Sized> Database<'a, F> {
 
     /// `unread` is how many bytes of the file are left. No page belongs to a tree twice: branches that share their children
     /// would multiply the work with each level.
-    fn tree(&self, page: u64, depth: usize, unread: &mut u64, visit: &mut Visit<'_>) -> Result<(), Error> {
+    fn tree(
+        &self,
+        page: u64,
+        depth: usize,
+        unread: &mut u64,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
         let at = page.saturating_mul(self.page_size);
         if depth == 0 {
             return Err(damaged(at, "a tree that is too deep"));
@@ -141,24 +156,36 @@ impl<'a, F: ReadAt + ?Sized> Database<'a, F> {
         if u64_at(&head, 0) != Some(page) {
             return Err(damaged(at, "another page's number"));
         }
-        *unread = unread.checked_sub(length).ok_or_else(|| damaged(at, "a page that is used twice"))?;
-        let mut bytes = vec![0; usize::try_from(length).map_err(|_| damaged(at, "a page of absurd length"))?];
+        *unread =
+            unread.checked_sub(length).ok_or_else(|| damaged(at, "a page that is used twice"))?;
+        let mut bytes =
+            vec![0; usize::try_from(length).map_err(|_| damaged(at, "a page of absurd length"))?];
         self.file.read_at(at, &mut bytes)?;
         self.page(at, &bytes, depth, unread, visit)
     }
 
-    fn page(&self, at: u64, bytes: &[u8], depth: usize, unread: &mut u64, visit: &mut Visit<'_>) -> Result<(), Error> {
+    fn page(
+        &self,
+        at: u64,
+        bytes: &[u8],
+        depth: usize,
+        unread: &mut u64,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
         let outside = || damaged(at, "an element outside of its page");
         let flags = u16_at(bytes, 8).ok_or_else(outside)?;
         let count = usize::from(u16_at(bytes, 10).ok_or_else(outside)?);
         let mut room = bytes.len();
         for number in 0..count {
             let element = PAGE_HEAD + number * ELEMENT;
-            let word = |at: usize| u32_at(bytes, element + at).map(|word| word as usize).ok_or_else(outside);
+            let word = |at: usize| {
+                u32_at(bytes, element + at).map(|word| word as usize).ok_or_else(outside)
+            };
             let part = |start: usize, length: usize| bytes.get(start..start.checked_add(length)?);
             match flags {
                 LEAF => {
-                    let (kind, key, key_bytes, value_bytes) = (word(0)?, element + word(4)?, word(8)?, word(12)?);
+                    let (kind, key, key_bytes, value_bytes) =
+                        (word(0)?, element + word(4)?, word(8)?, word(12)?);
                     let kind = u32::try_from(kind).map_err(|_| outside())?;
                     let value = part(key + key_bytes, value_bytes).ok_or_else(outside)?;
                     room = room
@@ -167,9 +194,19 @@ impl<'a, F: ReadAt + ?Sized> Database<'a, F> {
                     visit(at, kind, part(key, key_bytes).ok_or_else(outside)?, value)?;
                 }
                 BRANCH if depth > 0 => {
-                    self.tree(u64_at(bytes, element + 8).ok_or_else(outside)?, depth - 1, unread, visit)?;
+                    self.tree(
+                        u64_at(bytes, element + 8).ok_or_else(outside)?,
+                        depth - 1,
+                        unread,
+                        visit,
+                    )?;
                 }
-                _ => return Err(damaged(at, format!("a page of kind {flags:#x} where entries should be"))),
+                _ => {
+                    return Err(damaged(
+                        at,
+                        format!("a page of kind {flags:#x} where entries should be"),
+                    ));
+                }
             }
         }
         Ok(())

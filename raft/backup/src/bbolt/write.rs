@@ -3,7 +3,10 @@
 
 use bytes::Bytes;
 
-use super::{BRANCH, BUCKET_HEAD, ELEMENT, FREELIST, IS_BUCKET, LEAF, MAGIC, META_PAGE, PAGE_HEAD, VERSION, fnv};
+use super::{
+    BRANCH, BUCKET_HEAD, ELEMENT, FREELIST, IS_BUCKET, LEAF, MAGIC, META_PAGE, PAGE_HEAD, VERSION,
+    fnv,
+};
 
 /// Page size, that of most machines on which etcd runs. Readers take it from the metadata.
 const PAGE: usize = 4096;
@@ -85,12 +88,19 @@ impl Tree {
                 _ => {
                     page += leaves.last().map_or(0, |leaf| pages_of(leaf.bytes));
                     let bytes = PAGE_HEAD + bytes;
-                    leaves.push(Leaf { page, first: number, end: number + 1, bytes, first_key: key });
+                    leaves.push(Leaf {
+                        page,
+                        first: number,
+                        end: number + 1,
+                        bytes,
+                        first_key: key,
+                    });
                 }
             }
         }
         page += leaves.last().map_or(0, |leaf| pages_of(leaf.bytes));
-        let mut below: Vec<(Bytes, u64)> = leaves.iter().map(|leaf| (leaf.first_key.clone(), leaf.page)).collect();
+        let mut below: Vec<(Bytes, u64)> =
+            leaves.iter().map(|leaf| (leaf.first_key.clone(), leaf.page)).collect();
         let mut levels = Vec::new();
         while below.len() > 1 {
             let mut level: Vec<Branch> = Vec::new();
@@ -104,7 +114,8 @@ impl Tree {
                 }
                 level.last_mut().expect("pushed above").children.push(child);
             }
-            below = level.iter().map(|branch| (branch.children[0].0.clone(), branch.page)).collect();
+            below =
+                level.iter().map(|branch| (branch.children[0].0.clone(), branch.page)).collect();
             levels.push(level);
         }
         (Self { leaves, levels }, page)
@@ -138,12 +149,15 @@ fn pad(mut page: Vec<u8>) -> Vec<u8> {
 
 fn push_words(page: &mut Vec<u8>, words: &[usize]) {
     for word in words {
-        page.extend_from_slice(&u32::try_from(*word).expect("offsets within a page's pages").to_le_bytes());
+        page.extend_from_slice(
+            &u32::try_from(*word).expect("offsets within a page's pages").to_le_bytes(),
+        );
     }
 }
 
 fn leaf_page(id: u64, flags: u32, entries: &[(Bytes, Bytes)]) -> Vec<u8> {
-    let bytes = PAGE_HEAD + entries.iter().map(|(key, value)| ELEMENT + key.len() + value.len()).sum::<usize>();
+    let bytes = PAGE_HEAD
+        + entries.iter().map(|(key, value)| ELEMENT + key.len() + value.len()).sum::<usize>();
     let mut page = page(id, LEAF, entries.len(), bytes);
     let mut data = PAGE_HEAD + entries.len() * ELEMENT;
     for (key, value) in entries {
@@ -206,15 +220,19 @@ impl Writer {
     /// The root page of the database, behind all buckets.
     fn root(&self) -> u64 {
         let after = |tree: &Tree| {
-            let branch = tree.levels.last().and_then(|level| level.last()).map(|branch| branch.page + 1);
+            let branch =
+                tree.levels.last().and_then(|level| level.last()).map(|branch| branch.page + 1);
             branch.or_else(|| tree.leaves.last().map(|leaf| leaf.page + pages_of(leaf.bytes)))
         };
         self.buckets.iter().rev().find_map(|(.., tree)| after(tree)).unwrap_or(FIRST_PAGE)
     }
 
     fn root_page(&self) -> Vec<u8> {
-        let entries: Vec<(Bytes, Bytes)> =
-            self.buckets.iter().map(|(name, _, tree)| (name.clone(), bucket_value(tree.root()))).collect();
+        let entries: Vec<(Bytes, Bytes)> = self
+            .buckets
+            .iter()
+            .map(|(name, _, tree)| (name.clone(), bucket_value(tree.root())))
+            .collect();
         pad(leaf_page(self.root(), IS_BUCKET, &entries))
     }
 
@@ -244,14 +262,18 @@ impl Writer {
             if part.len() >= PART_BYTES {
                 return (part, Next::Leaves { bucket, leaf: number });
             }
-            let held: Vec<(Bytes, Bytes)> = (leaf.first..leaf.end).map(|number| entries.entry(number)).collect();
+            let held: Vec<(Bytes, Bytes)> =
+                (leaf.first..leaf.end).map(|number| entries.entry(number)).collect();
             part.extend(pad(leaf_page(leaf.page, 0, &held)));
         }
         for branch in tree.levels.iter().flatten() {
             part.extend(branch_page(branch));
         }
-        let next =
-            if bucket + 1 < self.buckets.len() { Next::Leaves { bucket: bucket + 1, leaf: 0 } } else { Next::Root };
+        let next = if bucket + 1 < self.buckets.len() {
+            Next::Leaves { bucket: bucket + 1, leaf: 0 }
+        } else {
+            Next::Root
+        };
         (part, next)
     }
 }
@@ -292,10 +314,11 @@ mod tests {
 
     fn entries(file: &[u8], name: &str) -> Result<Option<Vec<(Bytes, Bytes)>>, Error> {
         let mut found = Vec::new();
-        let there = Database::open(file, file.len() as u64)?.bucket(name.as_bytes(), |_, key, value| {
-            found.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
-            Ok(())
-        })?;
+        let there =
+            Database::open(file, file.len() as u64)?.bucket(name.as_bytes(), |_, key, value| {
+                found.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+                Ok(())
+            })?;
         Ok(there.then_some(found))
     }
 
@@ -324,7 +347,8 @@ mod tests {
         // Each element of the first page of a kind becomes a copy of its first.
         let check = |kind: u16, expected: &str| {
             let mut file = file(&[("b", bucket(2000, |n| if n == 0 { PAGE / 2 } else { 10 }))]);
-            let is_it = |page: &&mut [u8]| u16_at(page, 8) == Some(kind) && u16_at(page, 10) > Some(10);
+            let is_it =
+                |page: &&mut [u8]| u16_at(page, 8) == Some(kind) && u16_at(page, 10) > Some(10);
             let page = file.chunks_mut(PAGE).find(is_it).unwrap();
             let count = if kind == BRANCH { 200 } else { 3 };
             page[10..12].copy_from_slice(&(count as u16).to_le_bytes());

@@ -116,8 +116,16 @@ impl<'a> Backend<'a> {
                 lease: stored.lease,
                 previous: (stored.version != 1).then_some(COMPACTED),
             };
-            let this = LiveVersion { at, create_revision: record.create_revision, version: record.version };
-            let replaced = if is_deletion { live.remove(&record.key) } else { live.insert(record.key.clone(), this) };
+            let this = LiveVersion {
+                at,
+                create_revision: record.create_revision,
+                version: record.version,
+            };
+            let replaced = if is_deletion {
+                live.remove(&record.key)
+            } else {
+                live.insert(record.key.clone(), this)
+            };
             if let Some(previous) = replaced {
                 record.previous = Some(previous.at);
                 if is_deletion {
@@ -141,7 +149,9 @@ impl<'a> Backend<'a> {
 
     fn compacted(&self) -> Result<u64, Error> {
         let meta = self.rows(bucket::META)?;
-        let floor = |key: &[u8]| meta.get(key).and_then(|value| parse_revision(value)).map_or(0, |(main, ..)| main);
+        let floor = |key: &[u8]| {
+            meta.get(key).and_then(|value| parse_revision(value)).map_or(0, |(main, ..)| main)
+        };
         Ok(floor(FINISHED_COMPACT).max(floor(SCHEDULED_COMPACT)))
     }
 

@@ -27,10 +27,15 @@ impl Export {
     /// The same with a storage version. From 3.6 on, an older etcd refuses such a file.
     pub fn with_version(snapshot: &Snapshot, version: Option<&'static str>) -> Self {
         let mut metadata = meta(snapshot);
-        metadata.extend(version.map(|version| (Bytes::from_static(b"storageVersion"), Bytes::from(version))));
+        metadata.extend(
+            version.map(|version| (Bytes::from_static(b"storageVersion"), Bytes::from(version))),
+        );
         metadata.sort();
-        let mut live: Vec<Arc<Entry>> =
-            snapshot.range(b"", None).filter(|entry| *entry.key != *RESERVED_KEY).cloned().collect();
+        let mut live: Vec<Arc<Entry>> = snapshot
+            .range(b"", None)
+            .filter(|entry| *entry.key != *RESERVED_KEY)
+            .cloned()
+            .collect();
         live.sort_by_key(|entry| entry.revision_key());
         let empty = || -> Box<dyn Entries> { Box::new(Vec::new()) };
         let named = |name: &'static [u8], entries| (Bytes::from_static(name), entries);
@@ -68,7 +73,9 @@ impl Iterator for Export {
                 }
                 Some(part)
             }
-            None => self.digest.take().map(|digest| Bytes::copy_from_slice(digest.finish().as_ref())),
+            None => {
+                self.digest.take().map(|digest| Bytes::copy_from_slice(digest.finish().as_ref()))
+            }
         }
     }
 }
@@ -114,7 +121,10 @@ fn meta(snapshot: &Snapshot) -> Vec<(Bytes, Bytes)> {
     let compacted = Bytes::copy_from_slice(&revision_key(snapshot.revision(), 0));
     let one = Bytes::copy_from_slice(&1_u64.to_be_bytes());
     vec![
-        (Bytes::from_static(b"confState"), Bytes::from_static(br#"{"voters":[1],"auto_leave":false}"#)),
+        (
+            Bytes::from_static(b"confState"),
+            Bytes::from_static(br#"{"voters":[1],"auto_leave":false}"#),
+        ),
         (Bytes::from_static(b"consistent_index"), one.clone()),
         (Bytes::from_static(FINISHED_COMPACT), compacted.clone()),
         (Bytes::from_static(SCHEDULED_COMPACT), compacted),

@@ -37,7 +37,12 @@ pub fn scan(
     let keys = LiveKeys::open(file, length)?;
     let (database, newest) = (&keys.database, keys.revision());
     let leases = leases(database)?;
-    let scalars = Scalars { revision: newest, compacted: newest, grants: leases.len() as u64, ..Scalars::default() };
+    let scalars = Scalars {
+        revision: newest,
+        compacted: newest,
+        grants: leases.len() as u64,
+        ..Scalars::default()
+    };
     let known = |id: i64| leases.contains_key(&id);
     let mut versions = Vec::new();
     let mut add = |at, record| {
@@ -55,15 +60,19 @@ pub fn scan(
     if let Some(users) = users::import(database, at, bytes::Bytes::new())? {
         add(at, users);
     }
-    let mut contents = Contents { scalars, versions, leases: leases.into_iter().collect(), ..Contents::default() };
+    let mut contents =
+        Contents { scalars, versions, leases: leases.into_iter().collect(), ..Contents::default() };
     contents.sort();
     Ok(contents)
 }
 
-pub(super) fn leases<F: ReadAt + ?Sized>(database: &Database<'_, F>) -> Result<BTreeMap<i64, Lease>, Error> {
+pub(super) fn leases<F: ReadAt + ?Sized>(
+    database: &Database<'_, F>,
+) -> Result<BTreeMap<i64, Lease>, Error> {
     let mut leases = BTreeMap::new();
     database.bucket(bucket::LEASE, |at, _, value| {
-        let stored = StoredLease::decode(value).map_err(|error| Error::damaged(at, error.to_string()))?;
+        let stored =
+            StoredLease::decode(value).map_err(|error| Error::damaged(at, error.to_string()))?;
         if stored.id != 0 && stored.ttl_s > 0 {
             leases.insert(stored.id, Lease { ttl_s: stored.ttl_s, grant: leases.len() as u64 + 1 });
         }

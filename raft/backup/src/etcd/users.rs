@@ -25,7 +25,9 @@ pub(super) struct Buckets {
 
 /// The users and roles of a snapshot. When their value cannot be read the export goes on without them.
 pub(super) fn export(snapshot: &Snapshot) -> Buckets {
-    let Some(store) = snapshot.get(RESERVED_KEY).and_then(|entry| Store::decode(entry.bytes()).ok()) else {
+    let Some(store) =
+        snapshot.get(RESERVED_KEY).and_then(|entry| Store::decode(entry.bytes()).ok())
+    else {
         return Buckets::default();
     };
     let number = |bytes: &[u8]| Bytes::copy_from_slice(bytes);
@@ -34,8 +36,16 @@ pub(super) fn export(snapshot: &Snapshot) -> Buckets {
             (Bytes::from_static(ENABLED), number(&[u8::from(store.enabled)])),
             (Bytes::from_static(REVISION), number(&store.revision.to_be_bytes())),
         ],
-        roles: store.roles.iter().map(|role| (role.name.clone(), role.encode_to_vec().into())).collect(),
-        users: store.users.iter().map(|user| (user.name.clone(), user.encode_to_vec().into())).collect(),
+        roles: store
+            .roles
+            .iter()
+            .map(|role| (role.name.clone(), role.encode_to_vec().into()))
+            .collect(),
+        users: store
+            .users
+            .iter()
+            .map(|user| (user.name.clone(), user.encode_to_vec().into()))
+            .collect(),
     }
 }
 

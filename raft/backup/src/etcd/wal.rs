@@ -96,7 +96,8 @@ struct V2Request {
 impl V2Request {
     /// The id of the member that publishes its attributes with this request.
     fn publisher(&self) -> Option<u64> {
-        u64::from_str_radix(self.path.strip_prefix("/0/members/")?.strip_suffix("/attributes")?, 16).ok()
+        u64::from_str_radix(self.path.strip_prefix("/0/members/")?.strip_suffix("/attributes")?, 16)
+            .ok()
     }
 
     /// Clients' keys are below `/1`, and etcd's own below `/0`.
@@ -139,10 +140,12 @@ impl Wal {
             let path = file?.path();
             segments.extend(first_index(&path).map(|index| (path, index)));
         }
-        let skipped = segments.values().rposition(|first| *first <= applied.min(members_at)).unwrap_or(0);
+        let skipped =
+            segments.values().rposition(|first| *first <= applied.min(members_at)).unwrap_or(0);
         let mut wal = Self { members_at, ..Self::default() };
         for path in segments.into_keys().skip(skipped) {
-            wal.read_segment(&fs::read(&path)?, applied).map_err(|at| WalError::Damaged(path, at))?;
+            wal.read_segment(&fs::read(&path)?, applied)
+                .map_err(|at| WalError::Damaged(path, at))?;
         }
         let needed = applied.saturating_add(1)..=wal.last.1.max(wal.committed);
         if wal.member_id == 0 || !wal.tail.iter().map(|entry| entry.index).eq(needed) {
@@ -164,13 +167,18 @@ impl Wal {
             && *frame != [0; 8]
         {
             // The highest byte has the length of the padding.
-            let length = usize::try_from(u64::from_le_bytes(*frame) & (u64::MAX >> 8)).map_err(|_| at)?;
+            let length =
+                usize::try_from(u64::from_le_bytes(*frame) & (u64::MAX >> 8)).map_err(|_| at)?;
             let padded = rest.get(..length + usize::from(frame[7] & 7)).ok_or(at)?;
             self.read_record(&padded[..length], applied).ok_or(at)?;
             at += frame.len() + padded.len();
         }
         let zeros = [0; 4096];
-        if bytes[at..].chunks(zeros.len()).all(|chunk| zeros.starts_with(chunk)) { Ok(()) } else { Err(at) }
+        if bytes[at..].chunks(zeros.len()).all(|chunk| zeros.starts_with(chunk)) {
+            Ok(())
+        } else {
+            Err(at)
+        }
     }
 
     fn read_record(&mut self, bytes: &[u8], applied: u64) -> Option<()> {
@@ -190,7 +198,8 @@ impl Wal {
             ENTRY => {
                 let entry = Entry::decode(data).ok()?;
                 // A new leader's entry replaces those from its index on.
-                self.tail.truncate(self.tail.partition_point(|earlier| earlier.index < entry.index));
+                self.tail
+                    .truncate(self.tail.partition_point(|earlier| earlier.index < entry.index));
                 self.member_changes.retain(|earlier| earlier.index < entry.index);
                 if entry.index > self.members_at {
                     if entry.changes_members {
@@ -233,7 +242,9 @@ mod tests {
     use super::*;
 
     fn segment(entries: &[(u64, u64)]) -> Vec<u8> {
-        let entry = |&(term, index): &(u64, u64)| (ENTRY, Entry { term, index, ..Entry::default() }.encode_to_vec());
+        let entry = |&(term, index): &(u64, u64)| {
+            (ENTRY, Entry { term, index, ..Entry::default() }.encode_to_vec())
+        };
         let mut bytes = Vec::new();
         let mut crc = 0;
         for (kind, data) in [(CHECKSUM, Vec::new())].into_iter().chain(entries.iter().map(entry)) {

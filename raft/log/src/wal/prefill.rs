@@ -44,8 +44,12 @@ impl Prefill {
 
 /// Appending can never overwrite a record.
 fn append_zeros(database: &Path) -> io::Result<()> {
-    let newest = logs(database)?.into_iter().max_by_key(|path| (path.as_os_str().len(), path.clone()));
-    OpenOptions::new().append(true).open(newest.ok_or(io::ErrorKind::NotFound)?)?.write_all(&vec![0; FILL_BYTES])
+    let newest =
+        logs(database)?.into_iter().max_by_key(|path| (path.as_os_str().len(), path.clone()));
+    OpenOptions::new()
+        .append(true)
+        .open(newest.ok_or(io::ErrorKind::NotFound)?)?
+        .write_all(&vec![0; FILL_BYTES])
 }
 
 fn logs(database: &Path) -> Result<Vec<PathBuf>, Error> {
@@ -66,7 +70,8 @@ pub(crate) fn cut_torn_ends(database: &Path) -> Result<(), Error> {
     for path in logs(database)? {
         let Some(end) = torn_end(&fs::read(&path).map_err(Error::file(&path))?) else { continue };
         let file = OpenOptions::new().write(true).open(&path);
-        file.and_then(|file| file.set_len(end as u64).and_then(|()| file.sync_all())).map_err(Error::file(&path))?;
+        file.and_then(|file| file.set_len(end as u64).and_then(|()| file.sync_all()))
+            .map_err(Error::file(&path))?;
     }
     Ok(())
 }
@@ -78,10 +83,11 @@ fn torn_end(file: &[u8]) -> Option<usize> {
         let mut at = 0;
         while let Some(record) = PhysicalRecord::at(block, at) {
             if !record.is_sound() {
-                let mut parts =
-                    std::iter::once(at).chain(((at + 1).next_multiple_of(SECTOR)..record.end).step_by(SECTOR));
+                let mut parts = std::iter::once(at)
+                    .chain(((at + 1).next_multiple_of(SECTOR)..record.end).step_by(SECTOR));
                 let is_unwritten = |from: usize| {
-                    let part = block.get(from..(from + 1).next_multiple_of(SECTOR).min(block.len()));
+                    let part =
+                        block.get(from..(from + 1).next_multiple_of(SECTOR).min(block.len()));
                     part.is_some_and(|part| part.iter().all(|byte| *byte == 0))
                 };
                 return (record.is_empty() || parts.any(is_unwritten)).then_some(end);
@@ -104,8 +110,11 @@ mod tests {
 
     /// The files of a log that is open, as a crash leaves them.
     fn image(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-        let files = fs::read_dir(folder.join("rocksdb")).unwrap().map(|entry| entry.unwrap().path());
-        let read = |path: PathBuf| (path.strip_prefix(folder).unwrap().to_owned(), fs::read(&path).unwrap());
+        let files =
+            fs::read_dir(folder.join("rocksdb")).unwrap().map(|entry| entry.unwrap().path());
+        let read = |path: PathBuf| {
+            (path.strip_prefix(folder).unwrap().to_owned(), fs::read(&path).unwrap())
+        };
         files.chain([folder.join("tail")]).map(read).collect()
     }
 
@@ -114,7 +123,11 @@ mod tests {
         let (folder, crashed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (log, _) = Log::open(folder.path()).unwrap();
         let append = |index, bytes| {
-            log.append(&[(index, Bytes::from(vec![7; bytes]))], None, Box::new(|written| written.unwrap()));
+            log.append(
+                &[(index, Bytes::from(vec![7; bytes]))],
+                None,
+                Box::new(|written| written.unwrap()),
+            );
             log.sync();
         };
         (1..=3).for_each(|index| append(index, 1000));
@@ -138,10 +151,18 @@ mod tests {
         assert_eq!(last_index_after(2000, |_, _| ()).unwrap(), 4);
         for (bytes, sectors) in [(2000, 6..10), (70_000, 62..66), (70_000, 127..130)] {
             for lost in sectors.map(|sector| sector * SECTOR..(sector + 1) * SECTOR) {
-                let one = |after: &mut [u8], before: &[u8]| after[lost.clone()].copy_from_slice(&before[lost.clone()]);
-                let rest = |after: &mut [u8], before: &[u8]| after[lost.start..].copy_from_slice(&before[lost.start..]);
+                let one = |after: &mut [u8], before: &[u8]| {
+                    after[lost.clone()].copy_from_slice(&before[lost.clone()])
+                };
+                let rest = |after: &mut [u8], before: &[u8]| {
+                    after[lost.start..].copy_from_slice(&before[lost.start..])
+                };
                 assert_eq!(last_index_after(bytes, one).unwrap(), 3, "{lost:?} of {bytes}");
-                assert_eq!(last_index_after(bytes, rest).unwrap(), 3, "from {lost:?} of {bytes} on");
+                assert_eq!(
+                    last_index_after(bytes, rest).unwrap(),
+                    3,
+                    "from {lost:?} of {bytes} on"
+                );
             }
         }
     }
@@ -149,9 +170,15 @@ mod tests {
     #[test]
     fn damage_is_not_taken_for_a_torn_write() {
         let check = |what: &str, damage: fn(&mut [u8])| {
-            assert!(last_index_after(2000, |after, _| damage(after)).is_err_and(|error| error.is_damage()), "{what}");
+            assert!(
+                last_index_after(2000, |after, _| damage(after))
+                    .is_err_and(|error| error.is_damage()),
+                "{what}"
+            );
         };
-        check("a bit of the last record, which the tail marker does not know of", |file| file[4000] ^= 1);
+        check("a bit of the last record, which the tail marker does not know of", |file| {
+            file[4000] ^= 1
+        });
         check("a bit of an earlier one", |file| file[1500] ^= 1);
         check("a sector of a synced one", |file| file[1536..2048].fill(0));
     }

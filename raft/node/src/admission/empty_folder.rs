@@ -29,7 +29,9 @@ impl EmptyFolder {
             }
             let lock = DataFolder::lock(&path)?;
             // The full opening reports what cannot be read.
-            let (Ok(stored), Ok(None)) = (Identity::read(&path), fence::reason(&path)) else { return Ok(None) };
+            let (Ok(stored), Ok(None)) = (Identity::read(&path), fence::reason(&path)) else {
+                return Ok(None);
+            };
             let birth = match &stored {
                 None => RandomSource.id(),
                 Some(Identity { member: 0, birth: birth @ 1.., .. }) => *birth,
@@ -48,9 +50,12 @@ impl EmptyFolder {
     /// Fails if another directory has taken the place of this one.
     pub(super) async fn check_unchanged(&self) -> io::Result<()> {
         let path = self.path.clone();
-        if run_blocking(move || Ok(Identity::read(&path)?)).await?.as_ref() == Some(&self.identity) {
+        if run_blocking(move || Ok(Identity::read(&path)?)).await?.as_ref() == Some(&self.identity)
+        {
             return Ok(());
         }
-        Err(io::Error::other("it was mounted or replaced while this master waited: start the master again"))
+        Err(io::Error::other(
+            "it was mounted or replaced while this master waited: start the master again",
+        ))
     }
 }

@@ -26,11 +26,17 @@ pub(super) fn settings(config: &NodeConfig) -> Settings<String> {
 }
 
 /// The other members that vote, or that autopilot may promote.
-pub(crate) fn masters(membership: &Membership, own: u64, addresses: &AddressBook) -> Vec<(MemberId, String)> {
+pub(crate) fn masters(
+    membership: &Membership,
+    own: u64,
+    addresses: &AddressBook,
+) -> Vec<(MemberId, String)> {
     let is_voter = |id: u64| membership.voter_ids().any(|voter| voter == id);
     membership
         .nodes()
-        .filter(|(id, member)| is_voter(**id) || (member.kind == MemberKind::Master && !member.is_reserved()))
+        .filter(|(id, member)| {
+            is_voter(**id) || (member.kind == MemberKind::Master && !member.is_reserved())
+        })
         .map(|(id, member)| (*id, addresses.address(*id, &member.peer)))
         .filter(|(id, address)| *id != own && address != addresses.own())
         .filter_map(|(id, address)| Some((MemberId::new(id)?, address)))
@@ -55,7 +61,9 @@ pub(super) fn reply_from_pb(answer: pb::HelloResponse, own: &str) -> Reply<Strin
         is_formed: answer.formed,
         vote: answer.vote.map_or_else(Ballot::default, convert::ballot_from_pb),
         last: position(answer.last.as_ref().map(convert::log_id_from_pb)),
-        masters: masters.filter_map(|master| Some((MemberId::new(master.id)?, master.address))).collect(),
+        masters: masters
+            .filter_map(|master| Some((MemberId::new(master.id)?, master.address)))
+            .collect(),
         lineage: answer.lineage,
         your_birth: Birth::new(answer.yours),
         you_stored: convert::position_from_pb(answer.stored, answer.stored_by),

@@ -36,14 +36,19 @@ impl Gate {
             return Ok(());
         }
         self.record_request(Position::default());
-        Err(Status::unavailable("this member takes no part until the others have confirmed its log"))
+        Err(Status::unavailable(
+            "this member takes no part until the others have confirmed its log",
+        ))
     }
 
     /// Lets the request of a leader or a candidate pass. If the only voter gets one, its disk went back in time, and following
     /// would overwrite what it has committed since.
     pub(crate) fn check_follower(&self, now: &RaftMetrics) -> Result<(), Status> {
         self.check()?;
-        if [&now.membership_config, &now.committed_membership_config].iter().all(|it| it.voter_ids().eq([now.id])) {
+        if [&now.membership_config, &now.committed_membership_config]
+            .iter()
+            .all(|it| it.voter_ids().eq([now.id]))
+        {
             return Err(Status::unavailable("this member is the only voter, and follows nobody"));
         }
         Ok(())

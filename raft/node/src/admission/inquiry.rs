@@ -98,7 +98,8 @@ impl Inquiry {
             Wait::Founders(_) | Wait::Callers | Wait::Contact(_) => false,
         };
         if !is_early && self.reminder.is_due() {
-            let errors: Vec<&String> = self.asked.values().filter_map(|peer| peer.failure.as_ref()).collect();
+            let errors: Vec<&String> =
+                self.asked.values().filter_map(|peer| peer.failure.as_ref()).collect();
             tracing::warn!(?errors, "{wait}");
         }
     }
@@ -125,12 +126,16 @@ impl Inquiry {
 
     /// Whether every peer has replied or failed once.
     pub(super) fn has_tried_all(&self, log: &Log<String>) -> bool {
-        self.admission.questions(log).iter().all(|address| self.asked.get(address).is_some_and(|peer| peer.was_tried))
+        self.admission
+            .questions(log)
+            .iter()
+            .all(|address| self.asked.get(address).is_some_and(|peer| peer.was_tried))
     }
 
     /// The member that is expected at an address; 0 if that is not known.
     pub(super) fn id_at(&self, log: &Log<String>, address: &str) -> u64 {
-        let founders = self.config.initial_members.iter().map(|member| (member.id, &member.peer_address));
+        let founders =
+            self.config.initial_members.iter().map(|member| (member.id, &member.peer_address));
         let mut known = log.masters.iter().map(|(id, address)| (id.get(), address)).chain(founders);
         known.find(|(_, known)| *known == address).map_or(0, |(id, _)| id)
     }
@@ -165,7 +170,10 @@ impl Inquiry {
             return;
         }
         if let Some(Decision::Wait(Wait::Witnesses(silent))) = &self.logged {
-            tracing::info!(?silent, "masters stay silent: going on without their check for a restored disk");
+            tracing::info!(
+                ?silent,
+                "masters stay silent: going on without their check for a restored disk"
+            );
         }
         self.admission.time_out();
     }
@@ -199,13 +207,17 @@ impl Inquiry {
                 match &reply {
                     Reply::Member(_) => {}
                     Reply::Absent => asked.failure = Some(format!("{address}: connection refused")),
-                    Reply::Empty(_) | Reply::Lost => asked.failure = Some(format!("{address}: it has no usable data")),
+                    Reply::Empty(_) | Reply::Lost => {
+                        asked.failure = Some(format!("{address}: it has no usable data"))
+                    }
                 }
                 self.admission.hear(address.clone(), reply);
             }
             Err(status) if status.code() == Code::FailedPrecondition => {
                 let failure = format!("{address} refuses this member: {}", status.message());
-                if self.asked.get(&address).and_then(|before| before.failure.as_ref()) != Some(&failure) {
+                if self.asked.get(&address).and_then(|before| before.failure.as_ref())
+                    != Some(&failure)
+                {
                     tracing::error!("{failure}");
                 }
                 asked.failure = Some(failure);
@@ -240,8 +252,14 @@ impl Question {
                 peers.headers.check_founding(answer.id, answer.founder_birth)?;
                 Ok(facts::reply_from_pb(answer, peers.addresses.own()))
             }
-            Err(status) if matches!(status.code(), Code::DeadlineExceeded | Code::FailedPrecondition) => Err(status),
-            Err(_) if timeout(TIMEOUT, peers.is_refused(*to, address)).await == Ok(true) => Ok(Reply::Absent),
+            Err(status)
+                if matches!(status.code(), Code::DeadlineExceeded | Code::FailedPrecondition) =>
+            {
+                Err(status)
+            }
+            Err(_) if timeout(TIMEOUT, peers.is_refused(*to, address)).await == Ok(true) => {
+                Ok(Reply::Absent)
+            }
             Err(status) => Err(status),
         }
     }

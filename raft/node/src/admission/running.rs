@@ -15,7 +15,12 @@ use crate::raft::read_state;
 use crate::types::{Vote, ballot, position};
 
 /// Runs until this member stops, is fenced, or learns that it was removed.
-pub(crate) async fn run(context: Context, mut inquiry: Inquiry, fence: Fence, is_removed: Arc<AtomicBool>) {
+pub(crate) async fn run(
+    context: Context,
+    mut inquiry: Inquiry,
+    fence: Fence,
+    is_removed: Arc<AtomicBool>,
+) {
     let mut status = context.status.clone();
     while let Some(log) = read_log(&context).await {
         let decision = inquiry.decide(&log);
@@ -29,7 +34,9 @@ pub(crate) async fn run(context: Context, mut inquiry: Inquiry, fence: Fence, is
         inquiry.advance(&decision);
         match decision {
             // It may have acknowledged writes that no other member has.
-            Decision::Fence(loss) if has_taken_part || log.is_only_voter => return fence.diverged(&loss.to_string()),
+            Decision::Fence(loss) if has_taken_part || log.is_only_voter => {
+                return fence.diverged(&loss.to_string());
+            }
             Decision::Fence(loss) => return fence.fence(&loss.to_string()),
             Decision::Leave => {
                 tracing::error!(
@@ -54,7 +61,11 @@ async fn read_log(context: &Context) -> Option<Log<String>> {
     // openraft logs an error for a request to a stopped core.
     context.raft.metrics().borrow_watched().running_state.as_ref().ok()?;
     let (vote, last, membership) = read_state(&context.raft, |state| {
-        (state.vote_ref().leader_id, state.log_ids.last().copied(), state.membership_state.effective().clone())
+        (
+            state.vote_ref().leader_id,
+            state.log_ids.last().copied(),
+            state.membership_state.effective().clone(),
+        )
     })
     .await?;
     let issued = context.reader.snapshot().cluster_metadata().last_id();
@@ -72,7 +83,9 @@ async fn read_log(context: &Context) -> Option<Log<String>> {
 
 /// Stores a higher vote, as Raft does for any higher term that it sees. No candidate learns of it, so it elects nobody.
 async fn raise_vote(context: &Context, to: Ballot) -> Option<()> {
-    let (own, last) = read_state(&context.raft, |state| (*state.vote_ref(), state.log_ids.last().copied())).await?;
+    let (own, last) =
+        read_state(&context.raft, |state| (*state.vote_ref(), state.log_ids.last().copied()))
+            .await?;
     let mut request = VoteRequest::new(Vote::new(to.term, to.candidate_number()), last);
     request.leadership_transfer_from = Some(own);
     context.raft.vote(request).await.ok().map(drop)

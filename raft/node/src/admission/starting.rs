@@ -75,10 +75,17 @@ impl Directory {
         let listed = config.member_list.stored;
         match self {
             Self::Empty(_) => Disk { birth, listed, ..Disk::default() },
-            Self::Opened(data) => {
-                Disk { id, birth, has_vote: data.log.disk().vote().is_some(), last: data.last(), listed, damage: None }
+            Self::Opened(data) => Disk {
+                id,
+                birth,
+                has_vote: data.log.disk().vote().is_some(),
+                last: data.last(),
+                listed,
+                damage: None,
+            },
+            Self::Fenced(_, why) => {
+                Disk { id, birth, damage: Some(why.clone()), ..Disk::default() }
             }
-            Self::Fenced(_, why) => Disk { id, birth, damage: Some(why.clone()), ..Disk::default() },
         }
     }
 
@@ -103,7 +110,11 @@ impl Directory {
         Log {
             vote: data.log.disk().vote().map(|vote| ballot(vote.leader_id)).unwrap_or_default(),
             last: data.last(),
-            masters: facts::masters(self.membership().membership(), peers.headers.id, &peers.addresses),
+            masters: facts::masters(
+                self.membership().membership(),
+                peers.headers.id,
+                &peers.addresses,
+            ),
             ..Log::default()
         }
     }
@@ -130,10 +141,12 @@ pub(crate) async fn identify(
         }
         let mut decision = match inquiry.admission.stage() {
             Stage::Admitted => break,
-            Stage::Checking => match timeout(FIRST_REPLIES, first_replies(&mut inquiry, &peers, &log)).await {
-                Ok(Some(loss)) => Decision::Fence(loss),
-                Ok(None) | Err(_) => break,
-            },
+            Stage::Checking => {
+                match timeout(FIRST_REPLIES, first_replies(&mut inquiry, &peers, &log)).await {
+                    Ok(Some(loss)) => Decision::Fence(loss),
+                    Ok(None) | Err(_) => break,
+                }
+            }
             _ => match inquiry.decide(&log) {
                 // The first member to answer may be cut off from its leader.
                 Decision::Join(_) if !inquiry.has_tried_all(&log) => {
@@ -151,7 +164,10 @@ pub(crate) async fn identify(
                 if let Wait::Cluster(members) = wait
                     && !std::mem::replace(&mut has_announced, true)
                 {
-                    tracing::info!(?members, "this master has no usable data, and waits to rejoin or join the cluster");
+                    tracing::info!(
+                        ?members,
+                        "this master has no usable data, and waits to rejoin or join the cluster"
+                    );
                 }
                 inquiry.listen(&peers, &log).await;
             }
@@ -161,9 +177,15 @@ pub(crate) async fn identify(
                 directory = fence(config, directory, loss, has_peers).await?;
             }
             Decision::Join(members) => {
-                let members = members.iter().map(|address| (inquiry.id_at(&log, address), address.clone())).collect();
+                let members = members
+                    .iter()
+                    .map(|address| (inquiry.id_at(&log, address), address.clone()))
+                    .collect();
                 if let Some(id) = request_id(config, &peers, members).await? {
-                    tracing::info!(member = id.get(), "this data directory has no usable state: joined with a new id");
+                    tracing::info!(
+                        member = id.get(),
+                        "this data directory has no usable state: joined with a new id"
+                    );
                     decision = Decision::Begin(id);
                 } else {
                     sleep((begun.elapsed() / 20).clamp(ASK_EVERY, JOIN_PAUSE_MAX)).await;
@@ -199,7 +221,11 @@ pub(crate) async fn identify(
 }
 
 /// Asks every peer once, and returns the loss that one of them proves.
-async fn first_replies(inquiry: &mut Inquiry, peers: &Arc<Peers>, log: &Log<String>) -> Option<Loss> {
+async fn first_replies(
+    inquiry: &mut Inquiry,
+    peers: &Arc<Peers>,
+    log: &Log<String>,
+) -> Option<Loss> {
     while !inquiry.has_tried_all(log) {
         inquiry.listen(peers, log).await;
         if let Decision::Fence(loss) = inquiry.decide(log) {
@@ -209,7 +235,12 @@ async fn first_replies(inquiry: &mut Inquiry, peers: &Arc<Peers>, log: &Log<Stri
     None
 }
 
-async fn fence(config: &NodeConfig, directory: Directory, loss: &Loss, has_peers: bool) -> io::Result<Directory> {
+async fn fence(
+    config: &NodeConfig,
+    directory: Directory,
+    loss: &Loss,
+    has_peers: bool,
+) -> io::Result<Directory> {
     let why = loss.to_string();
     tracing::error!("this member is fenced: {why}; it serves nothing until it has rejoined");
     let folder = match directory {
@@ -230,29 +261,51 @@ async fn fence(config: &NodeConfig, directory: Directory, loss: &Loss, has_peers
     Ok(Directory::Fenced(folder, why))
 }
 
-fn founders(config: &NodeConfig, others: &[(MemberId, Birth)], own_birth: u64) -> BTreeMap<u64, Address> {
-    let birth =
-        |id: u64| others.iter().find(|(other, _)| other.get() == id).map_or(own_birth, |(_, birth)| birth.get());
+fn founders(
+    config: &NodeConfig,
+    others: &[(MemberId, Birth)],
+    own_birth: u64,
+) -> BTreeMap<u64, Address> {
+    let birth = |id: u64| {
+        others
+            .iter()
+            .find(|(other, _)| other.get() == id)
+            .map_or(own_birth, |(_, birth)| birth.get())
+    };
     let members = config.initial_members.iter();
-    members.map(|member| (member.id, Address { birth: birth(member.id), ..Address::from(member) })).collect()
+    members
+        .map(|member| (member.id, Address { birth: birth(member.id), ..Address::from(member) }))
+        .collect()
 }
 
 /// Asks these members in turn for an id. Fails when the cluster refuses this member's certificate.
-async fn request_id(config: &NodeConfig, peers: &Peers, members: Vec<MemberAddress>) -> io::Result<Option<MemberId>> {
+async fn request_id(
+    config: &NodeConfig,
+    peers: &Peers,
+    members: Vec<MemberAddress>,
+) -> io::Result<Option<MemberId>> {
     for (member, address) in members {
         match enlist(config, peers, member, &address).await {
             Ok(id) => return Ok(Some(id)),
             Err(why) if why.code() == Code::PermissionDenied => {
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, why.message()));
             }
-            Err(why) => tracing::info!("{address} has not admitted this member yet: {}", why.message()),
+            Err(why) => {
+                tracing::info!("{address} has not admitted this member yet: {}", why.message())
+            }
         }
     }
     Ok(None)
 }
 
-async fn enlist(config: &NodeConfig, peers: &Peers, to: u64, address: &str) -> Result<MemberId, Status> {
-    let mut client = peers.client_at(to, address).map_err(|e| Status::unavailable(e.to_string()))?;
+async fn enlist(
+    config: &NodeConfig,
+    peers: &Peers,
+    to: u64,
+    address: &str,
+) -> Result<MemberId, Status> {
+    let mut client =
+        peers.client_at(to, address).map_err(|e| Status::unavailable(e.to_string()))?;
     let request = pb::EnlistRequest {
         protocol: PROTOCOL_VERSION,
         cluster: peers.headers.cluster.clone(),

@@ -41,16 +41,24 @@ impl Certificate {
     /// Reads a certificate in DER.
     pub fn parse(der: &[u8]) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
-        let (subject, validity, serial) = (parsed.subject(), parsed.validity(), parsed.raw_serial());
-        let dated = serial.strip_prefix(DATED).and_then(<[u8]>::first_chunk).map(|time| i64::from_be_bytes(*time));
+        let (subject, validity, serial) =
+            (parsed.subject(), parsed.validity(), parsed.raw_serial());
+        let dated = serial
+            .strip_prefix(DATED)
+            .and_then(<[u8]>::first_chunk)
+            .map(|time| i64::from_be_bytes(*time));
         let hex: String = serial.iter().map(|byte| format!("{byte:02x}")).collect();
         let user = subject.iter_common_name().last().and_then(attribute_text);
         Some(Self {
             user: user.unwrap_or_default(),
             groups: subject.iter_organization().filter_map(attribute_text).collect(),
             serial: Self::normalize_serial(&hex)?,
-            key_hash: digest(&SHA256, &parsed.public_key().subject_public_key.data).as_ref().try_into().ok()?,
-            issued_us: dated.unwrap_or_else(|| validity.not_before.timestamp().saturating_mul(1_000_000)),
+            key_hash: digest(&SHA256, &parsed.public_key().subject_public_key.data)
+                .as_ref()
+                .try_into()
+                .ok()?,
+            issued_us: dated
+                .unwrap_or_else(|| validity.not_before.timestamp().saturating_mul(1_000_000)),
             not_after_s: validity.not_after.timestamp(),
         })
     }
@@ -65,8 +73,12 @@ impl Certificate {
     pub fn normalize_serial(text: &str) -> Option<String> {
         let digits = text.strip_prefix("0x").unwrap_or(text).replace(':', "").to_ascii_lowercase();
         let is_number = !digits.is_empty() && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-        is_number
-            .then(|| Some(digits.trim_start_matches('0')).filter(|rest| !rest.is_empty()).unwrap_or("0").to_owned())
+        is_number.then(|| {
+            Some(digits.trim_start_matches('0'))
+                .filter(|rest| !rest.is_empty())
+                .unwrap_or("0")
+                .to_owned()
+        })
     }
 
     /// Whether it names this group.
@@ -114,14 +126,18 @@ mod tests {
     fn issued(organization: &str, serial: Vec<u8>) -> Certificate {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::OrganizationName, organization);
-        (params.serial_number, params.not_before) = (Some(serial.into()), rcgen::date_time_ymd(1970, 1, 2));
-        let certificate = params.self_signed(&KeyPair::generate().expect("a key")).expect("a certificate");
+        (params.serial_number, params.not_before) =
+            (Some(serial.into()), rcgen::date_time_ymd(1970, 1, 2));
+        let certificate =
+            params.self_signed(&KeyPair::generate().expect("a key")).expect("a certificate");
         Certificate::parse(certificate.der()).expect("it is read")
     }
 
     #[test]
     fn the_organization_says_which_kind_of_member_it_is_for() {
-        let kinds = |organization| [false, true].map(|replica| issued(organization, vec![1]).is_for_kind(replica));
+        let kinds = |organization| {
+            [false, true].map(|replica| issued(organization, vec![1]).is_for_kind(replica))
+        };
         assert_eq!(kinds(MASTERS_GROUP), [true, true]);
         assert_eq!(kinds(REPLICAS_GROUP), [false, true]);
         assert_eq!(kinds("system:masters"), [false, false]);
@@ -138,9 +154,13 @@ mod tests {
 
     #[test]
     fn serials_are_read_as_tools_print_them() {
-        for (text, expected) in
-            [("0A:1b", Some("a1b")), ("0x00FF", Some("ff")), ("00", Some("0")), ("", None), ("m1", None)]
-        {
+        for (text, expected) in [
+            ("0A:1b", Some("a1b")),
+            ("0x00FF", Some("ff")),
+            ("00", Some("0")),
+            ("", None),
+            ("m1", None),
+        ] {
             assert_eq!(Certificate::normalize_serial(text).as_deref(), expected, "{text}");
         }
     }

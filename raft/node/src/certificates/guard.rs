@@ -68,7 +68,8 @@ impl<S> Guarded<S> {
         changes: impl Stream<Item = bool> + Send + 'static,
     ) -> (Self, Validity) {
         let expires_us = not_after_s.saturating_add(1).saturating_mul(1_000_000);
-        let shared = Arc::new(Shared { expires_us, is_revoked: is_revoked.into(), ..Shared::default() });
+        let shared =
+            Arc::new(Shared { expires_us, is_revoked: is_revoked.into(), ..Shared::default() });
         let task = tokio::spawn(cut_when_invalid(shared.clone(), changes)).abort_handle();
         (Self { stream, guard: Some((shared.clone(), task)) }, Validity(shared))
     }
@@ -115,7 +116,9 @@ impl<S: Unpin> Guarded<S> {
         waker: fn(&Shared) -> &AtomicWaker,
         operation: impl FnOnce(Pin<&mut S>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
-        let Some((shared, _)) = &self.guard else { return operation(Pin::new(&mut self.stream), context) };
+        let Some((shared, _)) = &self.guard else {
+            return operation(Pin::new(&mut self.stream), context);
+        };
         if !shared.is_cut.load(Ordering::Acquire) {
             let polled = operation(Pin::new(&mut self.stream), context);
             if polled.is_ready() {
@@ -126,19 +129,38 @@ impl<S: Unpin> Guarded<S> {
                 return Poll::Pending;
             }
         }
-        Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the certificate is revoked or has expired")))
+        Poll::Ready(Err(io::Error::new(
+            io::ErrorKind::ConnectionAborted,
+            "the certificate is revoked or has expired",
+        )))
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Guarded<S> {
-    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.get_mut().poll(context, |shared| &shared.reader, |stream, context| stream.poll_read(context, buffer))
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.get_mut().poll(
+            context,
+            |shared| &shared.reader,
+            |stream, context| stream.poll_read(context, buffer),
+        )
     }
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Guarded<S> {
-    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.get_mut().poll(context, |shared| &shared.writer, |stream, context| stream.poll_write(context, bytes))
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.get_mut().poll(
+            context,
+            |shared| &shared.writer,
+            |stream, context| stream.poll_write(context, bytes),
+        )
     }
 
     fn poll_write_vectored(
@@ -146,7 +168,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Guarded<S> {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let write = |stream: Pin<&mut S>, context: &mut Context<'_>| stream.poll_write_vectored(context, parts);
+        let write = |stream: Pin<&mut S>, context: &mut Context<'_>| {
+            stream.poll_write_vectored(context, parts)
+        };
         self.get_mut().poll(context, |shared| &shared.writer, write)
     }
 
@@ -176,7 +200,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_revocation_ends_reads_and_writes_that_wait() {
         let ((near, _far), (change, changes)) = (duplex(1), mpsc::unbounded_channel());
-        let (stream, validity) = Guarded::new(near, i64::MAX, true, UnboundedReceiverStream::new(changes));
+        let (stream, validity) =
+            Guarded::new(near, i64::MAX, true, UnboundedReceiverStream::new(changes));
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut reading = tokio::spawn(async move { reader.read_u8().await });
         let writing = tokio::spawn(async move { writer.write_all(b"more than fits").await });
@@ -186,7 +211,10 @@ mod tests {
             assert_eq!(validity.is_valid(), !is_revoked);
         }
         change.send(true).expect("a guard");
-        assert_eq!(reading.await.expect("no panic").expect_err("cut").kind(), io::ErrorKind::ConnectionAborted);
+        assert_eq!(
+            reading.await.expect("no panic").expect_err("cut").kind(),
+            io::ErrorKind::ConnectionAborted
+        );
         assert!(writing.await.expect("no panic").is_err() && !validity.is_valid());
     }
 

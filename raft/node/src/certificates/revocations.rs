@@ -29,7 +29,8 @@ struct Known {
 
 impl Known {
     fn is_in_force(&self, revocation: &Revocation) -> bool {
-        let has_successor = || self.newest.get(&revocation.name).is_some_and(|id| *id > revocation.member_id);
+        let has_successor =
+            || self.newest.get(&revocation.name).is_some_and(|id| *id > revocation.member_id);
         self.metadata.has_taken_effect(revocation)
             && !(revocation.kind == RevocationKind::RemovedMember && has_successor())
     }
@@ -76,7 +77,10 @@ impl Revocations {
     }
 
     /// Whether a certificate is revoked: now, and again whenever that may have changed.
-    pub fn follow(&self, certificate: Certificate) -> (bool, impl Stream<Item = bool> + Send + use<>) {
+    pub fn follow(
+        &self,
+        certificate: Certificate,
+    ) -> (bool, impl Stream<Item = bool> + Send + use<>) {
         let mut known = self.0.subscribe();
         let is_revoked = known.borrow_and_update().find(&certificate).is_some();
         let changes = stream::unfold((known, certificate), |(mut known, certificate)| async move {
@@ -169,7 +173,11 @@ mod tests {
         let revocations = with(&[
             Revocation::new(RevocationKind::Serial, "a", 10).change(),
             Revocation::new(RevocationKind::User, "jane", 10).change(),
-            Revocation { kept_key: [7; 32], ..Revocation::new(RevocationKind::ReplacedMember, "m2", 10) }.change(),
+            Revocation {
+                kept_key: [7; 32],
+                ..Revocation::new(RevocationKind::ReplacedMember, "m2", 10)
+            }
+            .change(),
             Revocation::new(RevocationKind::RemovedMember, "m3", 10).change(),
         ]);
         for (certificate, expected) in [
@@ -183,27 +191,37 @@ mod tests {
             (certificate("m3", MASTERS_GROUP, 11, 1), Some(RevocationKind::RemovedMember)),
             (certificate("m3", "dev", 5, 1), None),
         ] {
-            assert_eq!(revocations.find(&certificate).map(|found| found.kind), expected, "{certificate:?}");
+            assert_eq!(
+                revocations.find(&certificate).map(|found| found.kind),
+                expected,
+                "{certificate:?}"
+            );
         }
     }
 
     #[test]
     fn a_removal_counts_from_the_retired_id_to_a_successor() {
-        let removed = Revocation { member_id: 3, ..Revocation::new(RevocationKind::RemovedMember, "m3", 10) };
+        let removed =
+            Revocation { member_id: 3, ..Revocation::new(RevocationKind::RemovedMember, "m3", 10) };
         let m3 = certificate("m3", MASTERS_GROUP, 5, 1);
         assert_eq!(with(&[removed.change()]).find(&m3), None, "it drains");
         let revocations = with(&[removed.change(), ClusterMetadataChange::Retired(3)]);
         revocations.learn([(3, "m3"), (4, "m4")].into_iter());
-        assert_eq!((revocations.find(&m3), revocations.all()), (Some(removed.clone()), vec![removed]));
+        assert_eq!(
+            (revocations.find(&m3), revocations.all()),
+            (Some(removed.clone()), vec![removed])
+        );
         revocations.learn([(5, "m3")].into_iter());
         assert_eq!((revocations.find(&m3), revocations.all()), (None, Vec::new()));
     }
 
     #[test]
     fn a_return_counts_only_with_a_new_id_and_without_a_leader() {
-        let removed = Revocation { member_id: 3, ..Revocation::new(RevocationKind::RemovedMember, "m3", 10) };
+        let removed =
+            Revocation { member_id: 3, ..Revocation::new(RevocationKind::RemovedMember, "m3", 10) };
         let members = vec![Member { id: 4, name: "m4".to_owned(), ..Member::default() }];
-        let status = |ready| StoreStatus { members: members.clone(), ready, ..StoreStatus::default() };
+        let status =
+            |ready| StoreStatus { members: members.clone(), ready, ..StoreStatus::default() };
         for (group, id, ready, is_accepted) in [
             (MASTERS_GROUP, 5, false, true),
             (MASTERS_GROUP, 5, true, false),
@@ -217,7 +235,10 @@ mod tests {
             revocations.set_members(&status(ready));
             revocations.hear_return(&m3, id);
             assert_eq!(revocations.find(&m3).is_none(), is_accepted, "{group} {id} {ready}");
-            assert!(revocations.find(&certificate("m3", group, 5, 2)).is_some(), "another certificate");
+            assert!(
+                revocations.find(&certificate("m3", group, 5, 2)).is_some(),
+                "another certificate"
+            );
 
             revocations.set_members(&status(true));
             assert!(revocations.find(&m3).is_some(), "the leader's membership lacks it");
@@ -229,8 +250,13 @@ mod tests {
         let revocations = Revocations::default();
         let members = vec![Member { id: 2, name: "m2".to_owned(), ..Member::default() }];
         for ready in [false, true] {
-            revocations.set_members(&StoreStatus { members: members.clone(), ready, ..StoreStatus::default() });
-            let found = [("m2", 2), ("m3", 2), ("m2", 9)].map(|(name, id)| revocations.may_be(name, id));
+            revocations.set_members(&StoreStatus {
+                members: members.clone(),
+                ready,
+                ..StoreStatus::default()
+            });
+            let found =
+                [("m2", 2), ("m3", 2), ("m2", 9)].map(|(name, id)| revocations.may_be(name, id));
             assert_eq!(found, [true, false, !ready]);
         }
     }

@@ -17,7 +17,11 @@ const PROBE_FOR: Duration = Duration::from_millis(100);
 const PROBE_EVERY: Duration = Duration::from_millis(5);
 
 /// Runs for as long as the member does. `broken_streams` names peers whose append stream to this member broke.
-pub(super) async fn run(context: Context, voter: Arc<Voter>, mut broken_streams: mpsc::UnboundedReceiver<u64>) {
+pub(super) async fn run(
+    context: Context,
+    voter: Arc<Voter>,
+    mut broken_streams: mpsc::UnboundedReceiver<u64>,
+) {
     while let Some(peer) = broken_streams.recv().await {
         if is_dead_leader(&context, peer).await {
             tracing::info!(leader = peer, "the leader's process is gone");

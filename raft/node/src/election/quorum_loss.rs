@@ -57,8 +57,12 @@ pub(crate) async fn watch(
     let mut reminder = Reminder::new();
     let mut is_reported = false;
     loop {
-        let Ok(now) = status.wait_for(|now| is_reported || !now.ready).await.map(|now| now.clone()) else { return };
-        let has_leader = now.leads || now.leader.is_some_and(|leader| leader_contact.is_fresh(leader, GRACE));
+        let Ok(now) = status.wait_for(|now| is_reported || !now.ready).await.map(|now| now.clone())
+        else {
+            return;
+        };
+        let has_leader =
+            now.leads || now.leader.is_some_and(|leader| leader_contact.is_fresh(leader, GRACE));
         if has_leader {
             if std::mem::take(&mut is_reported) {
                 tracing::info!(leader = now.leader, "a quorum has a leader again");
@@ -66,8 +70,10 @@ pub(crate) async fn watch(
             reminder = Reminder::new();
         } else if !now.removed && reminder.is_due() {
             is_reported = true;
-            let voters: Vec<u64> = now.members.iter().filter(|member| member.voter).map(|member| member.id).collect();
-            let unreached = peers.addresses.unreached(voters.iter().copied().filter(|id| *id != now.id));
+            let voters: Vec<u64> =
+                now.members.iter().filter(|member| member.voter).map(|member| member.id).collect();
+            let unreached =
+                peers.addresses.unreached(voters.iter().copied().filter(|id| *id != now.id));
             tracing::warn!("{}", describe(voters.len(), &unreached));
         }
         sleep(CHECK_EVERY).await;
@@ -77,7 +83,9 @@ pub(crate) async fn watch(
 fn describe(voters: usize, unreached: &[UnreachedMember]) -> String {
     let (reached, needed) = (voters - unreached.len(), voters / 2 + 1);
     let mut text = match reached < needed {
-        true => format!("waiting for a quorum: {reached} of {voters} voters are here, and {needed} are needed"),
+        true => format!(
+            "waiting for a quorum: {reached} of {voters} voters are here, and {needed} are needed"
+        ),
         false => format!("waiting for a leader: {reached} of {voters} voters are here"),
     };
     for member in unreached {
@@ -100,7 +108,10 @@ mod tests {
         let m2 = UnreachedMember {
             id: 2,
             name: "m2".to_owned(),
-            failures: vec![failure("b:1", "Connection refused"), failure("c:1", "member 3 is there")],
+            failures: vec![
+                failure("b:1", "Connection refused"),
+                failure("c:1", "member 3 is there"),
+            ],
         };
         let m3 = UnreachedMember { id: 3, name: "m3".to_owned(), failures: Vec::new() };
         assert_eq!(

@@ -16,13 +16,22 @@ pub(super) struct Reach<'a> {
 impl Reach<'_> {
     /// The number of voters, itself included, that are connected with this one in both directions.
     pub(super) fn of(&self, leader: u64) -> usize {
-        let connects = |from: u64, to: u64| self.unreached.get(&from).is_some_and(|unreached| !unreached.contains(&to));
-        self.unreached.keys().filter(|voter| connects(**voter, leader) && connects(leader, **voter)).count()
+        let connects = |from: u64, to: u64| {
+            self.unreached.get(&from).is_some_and(|unreached| !unreached.contains(&to))
+        };
+        self.unreached
+            .keys()
+            .filter(|voter| connects(**voter, leader) && connects(leader, **voter))
+            .count()
     }
 
     /// The voters that hear this leader and cannot connect to it.
     pub(super) fn locked_out(&self, leader: u64) -> Vec<u64> {
-        self.unreached.iter().filter(|(_, unreached)| unreached.contains(&leader)).map(|(voter, _)| *voter).collect()
+        self.unreached
+            .iter()
+            .filter(|(_, unreached)| unreached.contains(&leader))
+            .map(|(voter, _)| *voter)
+            .collect()
     }
 
     /// The voters that would serve a majority, and more voters than this leader does.

@@ -25,7 +25,8 @@ pub(crate) fn choose_successor(now: &RaftMetrics) -> Option<u64> {
 /// The same among the voters that are not in `except`.
 pub(crate) fn choose_successor_except(now: &RaftMetrics, except: &BTreeSet<u64>) -> Option<u64> {
     let answered = now.heartbeat.as_ref()?;
-    let others = now.membership_config.voter_ids().filter(|id| *id != now.id && !except.contains(id));
+    let others =
+        now.membership_config.voter_ids().filter(|id| *id != now.id && !except.contains(id));
     others.max_by_key(|id| (matched(now, *id), answered.get(id).copied().flatten().map(|at| *at)))
 }
 
@@ -59,13 +60,17 @@ pub(crate) async fn hand_across(raft: &Raft, peers: &Peers, near: &BTreeSet<u64>
         let matched = matched(&now, to);
         let address = now.membership_config.membership().get_node(&to)?.peer.clone();
         let has_answered = peers.followers.get(to).answered > Some(begun);
-        (has_answered && now.vote == vote && matched >= now.local_committed).then_some((to, address, matched))
+        (has_answered && now.vote == vote && matched >= now.local_committed)
+            .then_some((to, address, matched))
     };
     while answering().is_none() {
         timeout_at(begun + patience * 2, peers.followers.answered.notified()).await.ok()?;
     }
     let (to, address, matched) = answering()?;
-    let request = convert::transfer_request_to_pb(&TransferLeaderRequest::new(vote, to, matched), peers.headers.to(to));
+    let request = convert::transfer_request_to_pb(
+        &TransferLeaderRequest::new(vote, to, matched),
+        peers.headers.to(to),
+    );
     let mut client = peers.client(to, &address, Lane::Control).ok()?;
     let answer = timeout(patience, client.transfer_leader(request)).await.ok()?.ok()?;
     if !answer.into_inner().refusal.is_empty() {
@@ -89,7 +94,11 @@ pub(crate) struct HandoverAttempts {
 impl HandoverAttempts {
     /// Whether another attempt is allowed. If so, it counts.
     pub(crate) fn begin(&mut self, now: Instant) -> bool {
-        while self.made.front().is_some_and(|at| now.saturating_duration_since(*at) >= ATTEMPTS_WITHIN) {
+        while self
+            .made
+            .front()
+            .is_some_and(|at| now.saturating_duration_since(*at) >= ATTEMPTS_WITHIN)
+        {
             self.made.pop_front();
         }
         let is_allowed = self.made.len() < ATTEMPTS;
@@ -110,7 +119,11 @@ mod tests {
         let mut attempts = HandoverAttempts::default();
         let mut begin = |s: u64| attempts.begin(begun + Duration::from_secs(s));
         assert_eq!([0, 1, 50, 51, 59].map(&mut begin), [true, true, true, false, false]);
-        assert_eq!([60, 60, 61, 62].map(&mut begin), [true, false, true, false], "the first ones are a minute ago");
+        assert_eq!(
+            [60, 60, 61, 62].map(&mut begin),
+            [true, false, true, false],
+            "the first ones are a minute ago"
+        );
         assert_eq!([200, 300, 400, 500].map(&mut begin), [true; 4], "far apart");
     }
 }

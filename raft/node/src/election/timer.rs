@@ -41,7 +41,16 @@ struct ElectionTimer<'a> {
 impl<'a> ElectionTimer<'a> {
     fn new(timeouts: &'a Timeouts, vote: LeaderId) -> Self {
         let due = Instant::now() + timeouts.round(0);
-        Self { timeouts, vote, heard: None, rounds: 0, attempts: 0, has_yielded: false, turn: Duration::ZERO, due }
+        Self {
+            timeouts,
+            vote,
+            heard: None,
+            rounds: 0,
+            attempts: 0,
+            has_yielded: false,
+            turn: Duration::ZERO,
+            due,
+        }
     }
 
     fn restart(&mut self, due: Instant) {
@@ -93,7 +102,11 @@ impl<'a> ElectionTimer<'a> {
 }
 
 /// Runs until Raft stops.
-pub(super) async fn run(context: Context, voter: Arc<Voter>, mut events: mpsc::UnboundedReceiver<Event>) {
+pub(super) async fn run(
+    context: Context,
+    voter: Arc<Voter>,
+    mut events: mpsc::UnboundedReceiver<Event>,
+) {
     let timeouts = &*context.peers.timeouts;
     let mut server = context.raft.server_metrics();
     let mut timer = ElectionTimer::new(timeouts, server.borrow_watched().vote.leader_id);
@@ -112,7 +125,10 @@ pub(super) async fn run(context: Context, voter: Arc<Voter>, mut events: mpsc::U
         if is_off {
             timer.rounds = 0;
         }
-        timer.turn = voters().filter(|id| *id > now.id && *id != now.vote.leader_id.node_id).map(|_| STEP).sum();
+        timer.turn = voters()
+            .filter(|id| *id > now.id && *id != now.vote.leader_id.node_id)
+            .map(|_| STEP)
+            .sum();
         timer.set_vote(now.vote.leader_id);
         if let Some(heard) = context.leader_contact.last(timer.vote) {
             timer.set_heard(heard);
@@ -160,7 +176,9 @@ mod tests {
     async fn each_failed_round_makes_the_next_longer() {
         let timeouts = Timeouts::default();
         let mut timer = ElectionTimer::new(&timeouts, vote(1, 1));
-        for (next, expected_ms) in [(vote(2, 2), 240), (vote(2, 3), 240), (vote(3, 2), 480), (vote(4, 2), 720)] {
+        for (next, expected_ms) in
+            [(vote(2, 2), 240), (vote(2, 3), 240), (vote(3, 2), 480), (vote(4, 2), 720)]
+        {
             timer.set_vote(next);
             assert_eq!(left_ms(&timer), expected_ms, "{next}");
         }

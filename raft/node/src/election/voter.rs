@@ -91,8 +91,11 @@ impl Voter {
     fn has_leader(&self, vote: Vote) -> bool {
         let Context { peers, leader_contact, .. } = &self.context;
         if vote.committed && vote.leader_id.node_id == self.context.id() {
-            return !peers.followers.lacks_quorum.load(Ordering::Relaxed) && !peers.pause.is_silent();
+            return !peers.followers.lacks_quorum.load(Ordering::Relaxed)
+                && !peers.pause.is_silent();
         }
-        leader_contact.last(vote.leader_id).is_some_and(|heard| heard.elapsed() < peers.timeouts.lease())
+        leader_contact
+            .last(vote.leader_id)
+            .is_some_and(|heard| heard.elapsed() < peers.timeouts.lease())
     }
 }

@@ -64,8 +64,11 @@ pub(super) async fn run(context: Context) {
     let mut server = raft.server_metrics();
     // Flapping links have an allowance of their own.
     let mut attempts = Default::default();
-    while let Ok(elected) =
-        server.wait_until(|now| now.state == ServerState::Leader && now.membership_config.nodes().count() > 1).await
+    while let Ok(elected) = server
+        .wait_until(|now| {
+            now.state == ServerState::Leader && now.membership_config.nodes().count() > 1
+        })
+        .await
     {
         // Late messages of the last leader would otherwise count as a long silence, and lengthen the next election.
         context.leader_contact.record(elected.vote.leader_id);
@@ -75,12 +78,14 @@ pub(super) async fn run(context: Context) {
             loop {
                 let now = raft.metrics().borrow_watched().clone();
                 watchdog.check(&context, &now, &mut attempts);
-                let is_idle = last_index == now.last_log_index && now.last_applied.map(|id| id.index) == last_index;
+                let is_idle = last_index == now.last_log_index
+                    && now.last_applied.map(|id| id.index) == last_index;
                 last_index = now.last_log_index;
                 if is_idle {
                     increment(&context.metrics.heartbeats_at_rest);
                 }
-                let interval = if is_idle { config.timing.heartbeat } else { config.timing.heartbeat / 4 };
+                let interval =
+                    if is_idle { config.timing.heartbeat } else { config.timing.heartbeat / 4 };
                 let begun = Instant::now();
                 sleep(interval).await;
                 watchdog.awake = begun.elapsed().min(interval * 2);
@@ -102,7 +107,12 @@ pub(super) async fn run(context: Context) {
 }
 
 impl Watchdog {
-    fn check(&mut self, context: &Context, now: &RaftMetrics, attempts: &mut [HandoverAttempts; 2]) {
+    fn check(
+        &mut self,
+        context: &Context,
+        now: &RaftMetrics,
+        attempts: &mut [HandoverAttempts; 2],
+    ) {
         let Context { peers, raft, .. } = context;
         let others = now.membership_config.voter_ids().filter(|id| *id != now.id);
         let voters: Voters = others.map(|id| (id, peers.followers.get(id))).collect();
@@ -119,10 +129,17 @@ impl Watchdog {
         }
         // Lost packets also leave gaps, but seldom on most links at once.
         let keeps_lapsing = self.lapses[1].is_some_and(|seen| seen.elapsed() < GAP_MEMORY);
-        let flapping = if keeps_lapsing && !peers.followers.is_sending_bulk() { near_side(&voters) } else { None };
+        let flapping = if keeps_lapsing && !peers.followers.is_sending_bulk() {
+            near_side(&voters)
+        } else {
+            None
+        };
         let attempts = &mut attempts[usize::from(flapping.is_some())];
-        let is_failing = faster_disk.is_some() || reachable.is_some() || is_stalled || flapping.is_some();
-        if !(is_failing || preferred.is_some()) || (faster_disk.is_none() && !attempts.begin(Instant::now())) {
+        let is_failing =
+            faster_disk.is_some() || reachable.is_some() || is_stalled || flapping.is_some();
+        if !(is_failing || preferred.is_some())
+            || (faster_disk.is_none() && !attempts.begin(Instant::now()))
+        {
             return;
         }
         self.next_attempt = Some(Instant::now() + peers.timeouts.round(0));
@@ -132,7 +149,10 @@ impl Watchdog {
         if let Some(to) = faster_disk.or(reachable).or(preferred) {
             match (faster_disk, reachable) {
                 (Some(_), _) => tracing::warn!(to, "the disk is stuck: handing leadership over"),
-                (_, Some(_)) => tracing::warn!(to, "another master would serve more voters: handing leadership over"),
+                (_, Some(_)) => tracing::warn!(
+                    to,
+                    "another master would serve more voters: handing leadership over"
+                ),
                 _ => tracing::info!(to, "handing leadership to a master with a higher priority"),
             }
             let raft = raft.clone();
@@ -162,10 +182,12 @@ impl Watchdog {
     /// voting. It calls again after each pause: its log may be the only one that can win.
     fn check_quorum(&mut self, context: &Context, now: &RaftMetrics, voters: &Voters) -> bool {
         let timeouts = &context.peers.timeouts;
-        let silent = self.quorum.update(now.last_quorum_acked.map(|at| *at), !voters.is_empty(), self.awake);
+        let silent =
+            self.quorum.update(now.last_quorum_acked.map(|at| *at), !voters.is_empty(), self.awake);
         // A single lapse has no effect. It is counted as an early sign of a bad link.
         let age = now.last_quorum_acked.map(|at| openraft::Instant::elapsed(&*at));
-        let has_lapsed = !silent.is_zero() && age >= Some(timeouts.election() / 2 + timeouts.round_trip() * 2);
+        let has_lapsed =
+            !silent.is_zero() && age >= Some(timeouts.election() / 2 + timeouts.round_trip() * 2);
         if has_lapsed && !self.has_lapsed {
             increment(&context.metrics.lease_lapses);
             tracing::warn!(term = now.current_term, "no quorum has answered within the lease");
@@ -179,58 +201,100 @@ impl Watchdog {
         }
         self.has_lapsed = has_lapsed;
         // Followers of a new leader may have to save their vote and truncate their logs before they answer.
-        let patience = timeouts.election() + if is_new(now) { timeouts.round(0) } else { Duration::ZERO };
+        let patience =
+            timeouts.election() + if is_new(now) { timeouts.round(0) } else { Duration::ZERO };
         let pause = election_pause(context);
         let cycle = pause + timeouts.lease();
         let overdue = silent.checked_sub(patience);
-        self.pause.take_if(|(until, committed)| *until <= Instant::now() || *committed < now.local_committed);
-        let is_pausing = overdue.is_some_and(|overdue| overdue.as_nanos() % cycle.as_nanos() < pause.as_nanos());
+        self.pause.take_if(|(until, committed)| {
+            *until <= Instant::now() || *committed < now.local_committed
+        });
+        let is_pausing =
+            overdue.is_some_and(|overdue| overdue.as_nanos() % cycle.as_nanos() < pause.as_nanos());
         context.peers.pause.set_silent(is_pausing || self.pause.is_some());
         context.peers.followers.lacks_quorum.store(overdue.is_some(), Ordering::Relaxed);
         overdue.is_none()
     }
 
     /// The best successor, if this member's disk is stuck and those of a quorum are not.
-    fn faster_disk(&mut self, context: &Context, now: &RaftMetrics, voters: &Voters) -> Option<u64> {
+    fn faster_disk(
+        &mut self,
+        context: &Context,
+        now: &RaftMetrics,
+        voters: &Voters,
+    ) -> Option<u64> {
         let timeouts = &context.peers.timeouts;
         let oldest = timeouts.writes.oldest();
         let write = self.write.update(oldest, oldest.is_some(), self.awake);
-        let stuck = write.max(self.apply.update(now.last_applied, now.last_applied < now.local_committed, self.awake));
+        let stuck = write.max(self.apply.update(
+            now.last_applied,
+            now.last_applied < now.local_committed,
+            self.awake,
+        ));
         if stuck < timeouts.timing.fsync_stall {
             return None;
         }
         let is_slow = |id: u64, voter: &Follower| {
-            let sync_us = voter.report.writing_us.max(voter.report.timing.map(|timing| timing.sync_us));
+            let sync_us =
+                voter.report.writing_us.max(voter.report.timing.map(|timing| timing.sync_us));
             Duration::from_micros(sync_us.unwrap_or(0)) * 4 > stuck
                 || !voter.has_answered_within(timeouts.election())
                 || (!write.is_zero() && matched(now, id) <= matched(now, now.id))
         };
-        let slow: BTreeSet<u64> = voters.iter().filter(|(id, voter)| is_slow(**id, voter)).map(|(id, _)| *id).collect();
-        if voters.len() - slow.len() > slow.len() + 1 { choose_successor_except(now, &slow) } else { None }
+        let slow: BTreeSet<u64> =
+            voters.iter().filter(|(id, voter)| is_slow(**id, voter)).map(|(id, _)| *id).collect();
+        if voters.len() - slow.len() > slow.len() + 1 {
+            choose_successor_except(now, &slow)
+        } else {
+            None
+        }
     }
 
     /// Whether the next entry to commit is neither arriving anywhere nor being written.
-    fn is_replication_stalled(&mut self, context: &Context, now: &RaftMetrics, voters: &Voters) -> bool {
+    fn is_replication_stalled(
+        &mut self,
+        context: &Context,
+        now: &RaftMetrics,
+        voters: &Voters,
+    ) -> bool {
         let peers = &context.peers;
-        let behind =
-            || voters.iter().filter(|(id, _)| matched(now, **id) <= now.local_committed).map(|(_, voter)| voter);
+        let behind = || {
+            voters
+                .iter()
+                .filter(|(id, _)| matched(now, **id) <= now.local_committed)
+                .map(|(_, voter)| voter)
+        };
         let is_writing = peers.timeouts.writes.oldest().is_some()
             || peers.followers.is_sending_snapshot()
-            || behind().any(|it| it.report.writing_us.is_some() && it.has_answered_within(peers.timeouts.election()));
+            || behind().any(|it| {
+                it.report.writing_us.is_some() && it.has_answered_within(peers.timeouts.election())
+            });
         let is_waiting = now.local_committed.map(|id| id.index) < now.last_log_index && !is_writing;
         let received = behind().map(|voter| voter.report.received_bytes).sum();
-        let stalled = self.replication.update((now.local_committed, received), is_waiting, self.awake);
+        let stalled =
+            self.replication.update((now.local_committed, received), is_waiting, self.awake);
         self.has_tried &= !stalled.is_zero();
-        let times = if peers.followers.is_sending_bulk() { BULK_PATIENCE } else { 1 + u32::from(is_new(now)) };
+        let times = if peers.followers.is_sending_bulk() {
+            BULK_PATIENCE
+        } else {
+            1 + u32::from(is_new(now))
+        };
         // TCP repeats a lost last packet twice within this time.
         let delay_us = behind().map(|voter| voter.report.scheduling_delay_us).max().unwrap_or(0);
         stalled
-            >= (peers.timeouts.election() * 3 / 2 + peers.timeouts.round_trip() * 3 + Duration::from_micros(delay_us))
+            >= (peers.timeouts.election() * 3 / 2
+                + peers.timeouts.round_trip() * 3
+                + Duration::from_micros(delay_us))
                 * times
     }
 
     /// The best successor, if voters cannot connect to this leader, for longer than it takes to replace a connection.
-    fn more_reachable(&mut self, context: &Context, now: &RaftMetrics, reach: &Reach<'_>) -> Option<u64> {
+    fn more_reachable(
+        &mut self,
+        context: &Context,
+        now: &RaftMetrics,
+        reach: &Reach<'_>,
+    ) -> Option<u64> {
         let peers = &context.peers;
         let patience = peers.timeouts.lease() + peers.timeouts.retransmission();
         let locked_out = reach.locked_out(now.id);
@@ -252,26 +316,41 @@ impl Watchdog {
     }
 
     /// The voter with the highest priority above this member's, once it has kept up for [`PREFERRED_AFTER`].
-    fn preferred(&mut self, context: &Context, now: &RaftMetrics, voters: &Voters, reach: &Reach<'_>) -> Option<u64> {
+    fn preferred(
+        &mut self,
+        context: &Context,
+        now: &RaftMetrics,
+        voters: &Voters,
+        reach: &Reach<'_>,
+    ) -> Option<u64> {
         let config = &context.config;
         let fit = voters.iter().filter(|(id, voter)| {
             voter.report.may_lead
                 && voter.has_answered_within(config.autopilot.fresh)
-                && Duration::from_micros(voter.report.writing_us.unwrap_or(0)) < config.timing.fsync_stall
-                && matched(now, **id).map(|it| it.index + config.autopilot.lag_entries) >= now.last_log_index
+                && Duration::from_micros(voter.report.writing_us.unwrap_or(0))
+                    < config.timing.fsync_stall
+                && matched(now, **id).map(|it| it.index + config.autopilot.lag_entries)
+                    >= now.last_log_index
                 && is_master(now, **id)
                 && reach.of(**id) >= reach.of(now.id)
         });
-        let best = fit.filter_map(|(id, voter)| Some((voter.report.timing?.leader_priority, *id))).max();
-        let best = best.filter(|(priority, _)| *priority > config.timing.leader_priority).map(|(_, id)| id);
-        if self.preferred.update(best, best.is_some(), self.awake) >= PREFERRED_AFTER { best } else { None }
+        let best =
+            fit.filter_map(|(id, voter)| Some((voter.report.timing?.leader_priority, *id))).max();
+        let best = best
+            .filter(|(priority, _)| *priority > config.timing.leader_priority)
+            .map(|(_, id)| id);
+        if self.preferred.update(best, best.is_some(), self.awake) >= PREFERRED_AFTER {
+            best
+        } else {
+            None
+        }
     }
 }
 
 fn reach<'a>(context: &Context, now: &RaftMetrics, voters: &'a Voters) -> Reach<'a> {
-    let answering = voters
-        .iter()
-        .filter(|(_, voter)| voter.has_answered_within(context.peers.timeouts.election() + voter.round_trip() * 2));
+    let answering = voters.iter().filter(|(_, voter)| {
+        voter.has_answered_within(context.peers.timeouts.election() + voter.round_trip() * 2)
+    });
     let reports = answering.map(|(id, voter)| (*id, &voter.report.unreached[..]));
     Reach { unreached: reports.chain([(now.id, &[][..])]).collect(), voters: voters.len() + 1 }
 }
@@ -282,10 +361,13 @@ fn is_master(now: &RaftMetrics, id: u64) -> bool {
 
 fn measure_round_trips(context: &Context, now: &RaftMetrics, voters: &Voters) {
     let peers = &context.peers;
-    let alive = voters.values().filter(|voter| voter.has_answered_within(context.config.autopilot.fresh));
-    let mut round_trips: Vec<Duration> = alive.map(Follower::round_trip).chain([Duration::ZERO]).collect();
+    let alive =
+        voters.values().filter(|voter| voter.has_answered_within(context.config.autopilot.fresh));
+    let mut round_trips: Vec<Duration> =
+        alive.map(Follower::round_trip).chain([Duration::ZERO]).collect();
     round_trips.sort_unstable();
-    let longest = now.membership_config.nodes().map(|(id, _)| peers.followers.get(*id).round_trip()).max();
+    let longest =
+        now.membership_config.nodes().map(|(id, _)| peers.followers.get(*id).round_trip()).max();
     if let Some(quorum) = round_trips.get(voters.len().div_ceil(2)) {
         peers.timeouts.set_round_trips(*quorum, longest.unwrap_or_default());
     }
@@ -304,7 +386,8 @@ fn election_pause(context: &Context) -> Duration {
 /// The voters without gaps, when a majority has had gaps and one of them two. Each gap may be too short for an election, but a
 /// request to a follower needs several connections, and TCP may repeat its packets into the next gap.
 fn near_side(voters: &Voters) -> Option<BTreeSet<u64>> {
-    let near: BTreeSet<u64> = voters.iter().filter(|(_, voter)| voter.gaps() == 0).map(|(id, _)| *id).collect();
+    let near: BTreeSet<u64> =
+        voters.iter().filter(|(_, voter)| voter.gaps() == 0).map(|(id, _)| *id).collect();
     let is_repeated = voters.values().any(|voter| voter.gaps() > 1);
     (is_repeated && voters.len() - near.len() > near.len() + 1).then_some(near)
 }

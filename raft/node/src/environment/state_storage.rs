@@ -19,8 +19,16 @@ pub trait StateStorage: History + HistoryTable {
     fn prune_history(&self, erase: bool) -> Result<(), Error>;
     fn checkpoint(&self, path: &Path) -> Result<LastApplied, Error>;
     fn inspect(&self, path: &Path) -> Result<LastApplied, Error>;
-    fn verify_checkpoint(&self, path: &Path, keyring: Arc<dyn Keyring>) -> Result<VerifiedCheckpoint, Error>;
-    fn install(&self, received: &Path, examined: VerifiedCheckpoint) -> Result<(State, LastApplied), Error>;
+    fn verify_checkpoint(
+        &self,
+        path: &Path,
+        keyring: Arc<dyn Keyring>,
+    ) -> Result<VerifiedCheckpoint, Error>;
+    fn install(
+        &self,
+        received: &Path,
+        examined: VerifiedCheckpoint,
+    ) -> Result<(State, LastApplied), Error>;
 }
 
 impl StateStorage for StateStore {
@@ -52,7 +60,11 @@ impl StateStorage for StateStore {
         Self::inspect(path)
     }
 
-    fn verify_checkpoint(&self, path: &Path, keyring: Arc<dyn Keyring>) -> Result<VerifiedCheckpoint, Error> {
+    fn verify_checkpoint(
+        &self,
+        path: &Path,
+        keyring: Arc<dyn Keyring>,
+    ) -> Result<VerifiedCheckpoint, Error> {
         self.verify_beside(path, keyring)
     }
 
@@ -60,7 +72,11 @@ impl StateStorage for StateStore {
         self.share_entries_with(live);
     }
 
-    fn install(&self, received: &Path, examined: VerifiedCheckpoint) -> Result<(State, LastApplied), Error> {
+    fn install(
+        &self,
+        received: &Path,
+        examined: VerifiedCheckpoint,
+    ) -> Result<(State, LastApplied), Error> {
         self.install(received, examined)
     }
 }

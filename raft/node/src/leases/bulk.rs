@@ -6,7 +6,10 @@ use crate::environment::simulation::{run_blocking, spawn_blocking};
 const INLINE_MAX: usize = 1000;
 
 /// Runs work on `count` leases, on another thread if they are many.
-pub(super) async fn run<T: Send + 'static>(count: usize, work: impl FnOnce() -> T + Send + 'static) -> T {
+pub(super) async fn run<T: Send + 'static>(
+    count: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
     if count <= INLINE_MAX {
         return work();
     }

@@ -75,7 +75,10 @@ impl Deadlines {
         match self.leases.get(&id) {
             None => LeaseState::Absent,
             Some(timed) if timed.is_expiring => LeaseState::Expiring,
-            Some(timed) => LeaseState::Running(timed.lease.ttl_s, timed.deadline.saturating_duration_since(now)),
+            Some(timed) => LeaseState::Running(
+                timed.lease.ttl_s,
+                timed.deadline.saturating_duration_since(now),
+            ),
         }
     }
 
@@ -96,7 +99,9 @@ impl Deadlines {
         while due.len() < max
             && let Some((_, id)) = self.schedule.pop_first_if(|(at, _)| *at <= now)
         {
-            let Some(timed) = self.leases.get_mut(&id).filter(|timed| !timed.is_expiring) else { continue };
+            let Some(timed) = self.leases.get_mut(&id).filter(|timed| !timed.is_expiring) else {
+                continue;
+            };
             if timed.deadline <= now {
                 timed.is_expiring = true;
                 due.push((id, timed.lease.grant));

@@ -90,7 +90,10 @@ impl Lessor {
         let vote = self.context.raft.metrics().borrow_watched().vote;
         let Some(number) = self.open_epoch().await else {
             // Tried again while this member leads, but not at once, for it may just be losing leadership.
-            return !matches!(tokio::time::timeout(RETRY_AFTER, self.context.status.changed()).await, Ok(Err(_)));
+            return !matches!(
+                tokio::time::timeout(RETRY_AFTER, self.context.status.changed()).await,
+                Ok(Err(_))
+            );
         };
         let own = self.copy.get();
         let inherited = if self.context.reader.snapshot().leases().is_empty() {
@@ -111,7 +114,8 @@ impl Lessor {
         };
         if planted!(LeaseEndedByNewLeader) {
             // As if it had kept the time while another member led, and had missed all renewals.
-            let earlier = Instant::now().checked_sub(Duration::from_secs(3)).unwrap_or_else(Instant::now);
+            let earlier =
+                Instant::now().checked_sub(Duration::from_secs(3)).unwrap_or_else(Instant::now);
             epoch.update(self.context.reader.snapshot().leases(), earlier);
         }
         let leases = self.context.reader.snapshot().leases().clone();
@@ -123,7 +127,8 @@ impl Lessor {
         })
         .await;
         // No holder could renew while the deadlines were rebuilt.
-        let first_expiry = if epoch.begun.elapsed() > LEASE_MARGIN { Instant::now() + GRACE } else { epoch.begun };
+        let first_expiry =
+            if epoch.begun.elapsed() > LEASE_MARGIN { Instant::now() + GRACE } else { epoch.begun };
 
         loop {
             if self.is_over(&epoch) {
@@ -182,7 +187,10 @@ impl Lessor {
     async fn open_epoch(&self) -> Option<u64> {
         let store = self.store.upgrade()?;
         let command = Command::OpenLeaseEpoch { holder: self.boot_id };
-        let outcomes = store.propose(vec![command], (Instant::now() + PROPOSE_TIMEOUT).into_std()).await.ok()?;
+        let outcomes = store
+            .propose(vec![command], (Instant::now() + PROPOSE_TIMEOUT).into_std())
+            .await
+            .ok()?;
         match outcomes[..] {
             [Outcome::LeaseEpochOpened { epoch }] => Some(epoch),
             _ => None,
@@ -195,8 +203,14 @@ impl Lessor {
         let number = epoch.number;
         let settled = epoch.settled.clone();
         tokio::spawn(async move {
-            let commands = due.iter().map(|(id, grant)| Command::LeaseExpire { id: *id, grant: *grant, epoch: number });
-            let outcomes = store.propose(commands.collect(), (Instant::now() + PROPOSE_TIMEOUT).into_std()).await;
+            let commands = due.iter().map(|(id, grant)| Command::LeaseExpire {
+                id: *id,
+                grant: *grant,
+                epoch: number,
+            });
+            let outcomes = store
+                .propose(commands.collect(), (Instant::now() + PROPOSE_TIMEOUT).into_std())
+                .await;
             if let Err(error) = outcomes {
                 tracing::debug!(%error, "lease expirations are not committed yet");
             }
@@ -255,7 +269,8 @@ impl Lessor {
             waiting.retain(|request| !request.leader_only && !request.reply.is_closed());
             if !waiting.is_empty()
                 && self.ask_leader(waiting).await.is_none()
-                && let Ok(Err(_)) = tokio::time::timeout(RETRY_AFTER, self.context.leader.changed()).await
+                && let Ok(Err(_)) =
+                    tokio::time::timeout(RETRY_AFTER, self.context.leader.changed()).await
             {
                 return false;
             }
@@ -287,7 +302,9 @@ impl Lessor {
             count <= MESSAGE_IDS_MAX
         });
         let batch: Vec<LeaseRequest> = waiting.drain(..taken.count().max(1)).collect();
-        let ids = |renew: bool| batch.iter().filter(|r| r.renew == renew).flat_map(|r| r.ids.iter().copied()).collect();
+        let ids = |renew: bool| {
+            batch.iter().filter(|r| r.renew == renew).flat_map(|r| r.ids.iter().copied()).collect()
+        };
         let request = pb::LeasesRequest {
             header: self.context.peers.headers.to(leader),
             timeout_ms: u32::try_from(CALL_TIMEOUT.as_millis()).unwrap_or(u32::MAX),
@@ -301,7 +318,8 @@ impl Lessor {
             _ = self.context.leader.changed() => None,
         };
         let response = answered.and_then(Result::ok).map(tonic::Response::into_inner);
-        let response = response.filter(|r| self.context.peers.headers.check(r.header.as_ref()).is_ok() && r.confirmed);
+        let response = response
+            .filter(|r| self.context.peers.headers.check(r.header.as_ref()).is_ok() && r.confirmed);
         let Some(response) = response else {
             waiting.splice(..0, batch);
             return None;
@@ -309,7 +327,8 @@ impl Lessor {
         let (mut renewed, mut asked) = (response.renewed.iter(), response.asked.iter());
         for request in batch {
             let times = if request.renew { &mut renewed } else { &mut asked };
-            let mut times: Vec<_> = times.take(request.ids.len()).map(convert::lease_time_from_pb).collect();
+            let mut times: Vec<_> =
+                times.take(request.ids.len()).map(convert::lease_time_from_pb).collect();
             if request.renew {
                 // The leader has read its clock at some moment of the call.
                 for time in times.iter_mut().flatten() {
@@ -346,7 +365,9 @@ impl LeaseEpoch {
             .known
             .diff(leases)
             .map(|change| match change {
-                DiffItem::Add(id, lease) | DiffItem::Update { new: (id, lease), .. } => (*id, Some(*lease)),
+                DiffItem::Add(id, lease) | DiffItem::Update { new: (id, lease), .. } => {
+                    (*id, Some(*lease))
+                }
                 DiffItem::Remove(id, _) => (*id, None),
             })
             .collect();
@@ -372,9 +393,10 @@ impl LeaseEpoch {
     /// Copies the deadline of a lease into the table for the voters, rounded up.
     fn record(&mut self, id: i64) {
         match self.deadlines.get(id) {
-            Some((grant, at)) => {
-                self.table.leases.insert(id, pb::LeaseDeadline { id, grant, deadline_ms: self.clock_ms(at) + 1 })
-            }
+            Some((grant, at)) => self
+                .table
+                .leases
+                .insert(id, pb::LeaseDeadline { id, grant, deadline_ms: self.clock_ms(at) + 1 }),
             None => self.table.leases.remove(&id),
         };
     }

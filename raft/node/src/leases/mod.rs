@@ -30,6 +30,13 @@ pub(crate) fn start(
     queue: &LeaseQueue,
     requests: mpsc::UnboundedReceiver<LeaseRequest>,
 ) {
-    let lessor = Lessor { context: context.clone(), boot_id, store, read_index, copy: queue.copy.clone(), requests };
+    let lessor = Lessor {
+        context: context.clone(),
+        boot_id,
+        store,
+        read_index,
+        copy: queue.copy.clone(),
+        requests,
+    };
     tokio::spawn(lessor.run());
 }

@@ -40,11 +40,16 @@ pub(crate) struct DeadlineTable {
 impl DeadlineTable {
     /// What the holder of `base` needs to get this version.
     fn since(&self, base: &Self) -> pb::LeaseDeadlines {
-        let mut update =
-            pb::LeaseDeadlines { version: Some(self.version), base: base.version.number, ..Default::default() };
+        let mut update = pb::LeaseDeadlines {
+            version: Some(self.version),
+            base: base.version.number,
+            ..Default::default()
+        };
         for change in base.leases.diff(&self.leases) {
             match change {
-                DiffItem::Add(_, lease) | DiffItem::Update { new: (_, lease), .. } => update.changed.push(*lease),
+                DiffItem::Add(_, lease) | DiffItem::Update { new: (_, lease), .. } => {
+                    update.changed.push(*lease)
+                }
                 DiffItem::Remove(id, _) => update.removed.push(*id),
             }
         }
@@ -110,7 +115,8 @@ impl DeadlineCopy {
         }
         let mut table = self.get();
         let before = table.version;
-        let built = bulk::run(update.changed.len(), move || table.apply(update).then_some(table)).await;
+        let built =
+            bulk::run(update.changed.len(), move || table.apply(update).then_some(table)).await;
         match built {
             Some(table) if self.get().version == before => {
                 self.set(table);
@@ -141,7 +147,9 @@ impl Replicator {
         self.acked.send_modify(|acked| _ = acked.insert(context.id(), table.version.number));
         if self.membership != membership {
             let others = membership.voter_ids().filter(|id| *id != context.id());
-            let send = |peer| replicate(context.clone(), vote, peer, self.table.subscribe(), self.acked.clone());
+            let send = |peer| {
+                replicate(context.clone(), vote, peer, self.table.subscribe(), self.acked.clone())
+            };
             self.senders = others.map(send).collect();
             self.membership = membership;
         }
@@ -151,7 +159,11 @@ impl Replicator {
     pub(super) async fn wait_for_quorum(&self) {
         let latest = self.table.borrow().version.number;
         let mut acked = self.acked.subscribe();
-        drop(acked.wait_for(|acked| is_quorum(&self.membership, |id| acked.get(id) >= Some(&latest))).await);
+        drop(
+            acked
+                .wait_for(|acked| is_quorum(&self.membership, |id| acked.get(id) >= Some(&latest)))
+                .await,
+        );
     }
 }
 
@@ -165,10 +177,13 @@ async fn replicate(
     let mut base = DeadlineTable::default();
     loop {
         let table = tables.borrow_and_update().clone();
-        let update = if base.version.number == 0 { table.clone().whole().await } else { table.since(&base) };
+        let update =
+            if base.version.number == 0 { table.clone().whole().await } else { table.since(&base) };
         let answer = call(&context, vote, peer, Some(update)).await;
         // An older release keeps no copy, so no later leader relies on it.
-        if answer.map_or_else(|status| status.code() == Code::Unimplemented, |answer| answer.accepted) {
+        if answer
+            .map_or_else(|status| status.code() == Code::Unimplemented, |answer| answer.accepted)
+        {
             acked.send_modify(|acked| _ = acked.insert(peer, table.version.number));
             base = table;
             if tables.changed().await.is_err() {
@@ -177,7 +192,12 @@ async fn replicate(
         } else {
             base = DeadlineTable::default();
             sleep(RETRY_AFTER).await;
-            while !context.peers.followers.get(peer).has_answered_within(context.peers.timeouts.election()) {
+            while !context
+                .peers
+                .followers
+                .get(peer)
+                .has_answered_within(context.peers.timeouts.election())
+            {
                 context.peers.followers.answered.notified().await;
             }
         }
@@ -185,7 +205,12 @@ async fn replicate(
 }
 
 /// The last deadlines of an earlier lease epoch, if a quorum has copies. `own` is this member's copy.
-pub(super) async fn recover(context: &Context, vote: Vote, epoch: u64, own: DeadlineTable) -> Option<DeadlineTable> {
+pub(super) async fn recover(
+    context: &Context,
+    vote: Vote,
+    epoch: u64,
+    own: DeadlineTable,
+) -> Option<DeadlineTable> {
     let membership = context.raft.metrics().borrow_watched().membership_config.clone();
     let own = &own;
     let fetch = |id| async move {
@@ -199,7 +224,8 @@ pub(super) async fn recover(context: &Context, vote: Vote, epoch: u64, own: Dead
     let mut holders = BTreeSet::new();
     while !is_quorum(&membership, |id| holders.contains(id)) {
         // Renewals wait meanwhile, and the last leader may never answer.
-        if let Some((id, copy)) = timeout(context.peers.timeouts.election(), copies.next()).await.ok()??
+        if let Some((id, copy)) =
+            timeout(context.peers.timeouts.election(), copies.next()).await.ok()??
             && copy.version.is_some_and(|version| version.epoch == epoch)
         {
             holders.insert(id);
@@ -208,7 +234,8 @@ pub(super) async fn recover(context: &Context, vote: Vote, epoch: u64, own: Dead
     }
     let newest = newest.get();
     // Quorums of different memberships need not overlap.
-    (newest.version.membership == membership.log_id().as_ref().map(convert::log_id_to_pb)).then_some(newest)
+    (newest.version.membership == membership.log_id().as_ref().map(convert::log_id_to_pb))
+        .then_some(newest)
 }
 
 async fn call(
@@ -221,8 +248,11 @@ async fn call(
     let node = context.raft.metrics().borrow_watched().membership_config.get_node(&peer).cloned();
     // A whole table may be large, and a leader has no other use for this lane.
     let mut client = peers.client(peer, &node.unwrap_or_default().peer, Lane::Forward)?;
-    let request =
-        pb::DeadlinesRequest { header: peers.headers.to(peer), leader: Some(convert::vote_to_pb(&vote)), update };
+    let request = pb::DeadlinesRequest {
+        header: peers.headers.to(peer),
+        leader: Some(convert::vote_to_pb(&vote)),
+        update,
+    };
     let answer = timeout(CALL_TIMEOUT * 4, client.deadlines(request)).await;
     let answer = answer.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner();
     peers.headers.check(answer.header.as_ref())?;
@@ -266,6 +296,9 @@ mod tests {
     #[test]
     fn a_lease_that_was_granted_again_inherits_nothing() {
         let table = table(1, 1, &[(1, 3000)]);
-        assert_eq!([table.left(1, 7), table.left(1, 8), table.left(2, 7)], [Some(Duration::from_secs(2)), None, None]);
+        assert_eq!(
+            [table.left(1, 7), table.left(1, 8), table.left(2, 7)],
+            [Some(Duration::from_secs(2)), None, None]
+        );
     }
 }

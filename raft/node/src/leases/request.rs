@@ -39,7 +39,11 @@ impl LeaseQueue {
 
     /// The times of leases for a client of this member, at most their TTLs. A renewal that took longer than its margin is repeated
     /// once. If that is slow too, the client is told the shorter time.
-    pub(crate) async fn times(&self, ids: Vec<i64>, renew: bool) -> Result<Vec<Option<LeaseTime>>, RecvError> {
+    pub(crate) async fn times(
+        &self,
+        ids: Vec<i64>,
+        renew: bool,
+    ) -> Result<Vec<Option<LeaseTime>>, RecvError> {
         let mut is_repeated = false;
         loop {
             let mut times = self.request(ids.clone(), renew, false).await?;
@@ -77,7 +81,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_renewal_is_repeated_or_promises_less() {
-        let times = |left_ms| vec![Some(LeaseTime { granted_s: 5, left: Duration::from_millis(left_ms) })];
+        let times =
+            |left_ms| vec![Some(LeaseTime { granted_s: 5, left: Duration::from_millis(left_ms) })];
         for (renew, answers_ms, promised_ms) in [
             (true, &[5190][..], 5000),
             (true, &[2900, 5190], 5000),

@@ -33,16 +33,27 @@ struct RecoveredLog {
 
 impl LogDisk {
     /// Opens the log in a folder. Blocks. `before_write` is called before each write, on the thread that writes.
-    pub(crate) fn open(folder: &Path, before_write: impl Fn() + Send + 'static) -> io::Result<Self> {
+    pub(crate) fn open(
+        folder: &Path,
+        before_write: impl Fn() + Send + 'static,
+    ) -> io::Result<Self> {
         let (writer, recovered) = WriterThread::open(folder, before_write)?;
         Self::new(Box::new(writer), recovered)
     }
 
     /// The log of a writer that recovered this.
-    pub(crate) fn new(writer: Box<dyn LogWriter>, recovered: raft_log::RecoveredLog) -> io::Result<Self> {
+    pub(crate) fn new(
+        writer: Box<dyn LogWriter>,
+        recovered: raft_log::RecoveredLog,
+    ) -> io::Result<Self> {
         let recovered = RecoveredLog::decode(&*writer, recovered)?;
         let purged = watch::Sender::new(recovered.purged);
-        Ok(Self { writer, recovered: Mutex::new(recovered), purged, commits: watch::Sender::new(None) })
+        Ok(Self {
+            writer,
+            recovered: Mutex::new(recovered),
+            purged,
+            commits: watch::Sender::new(None),
+        })
     }
 
     /// Sets a callback that gets the duration of every sync.
@@ -82,13 +93,22 @@ impl LogDisk {
     }
 
     /// Checks the log from an index on: returns the bytes read, and the index to go on at. Blocks.
-    pub(crate) fn scan(&self, from: u64, bytes_max: u64) -> Result<(u64, Option<u64>), raft_log::Error> {
+    pub(crate) fn scan(
+        &self,
+        from: u64,
+        bytes_max: u64,
+    ) -> Result<(u64, Option<u64>), raft_log::Error> {
         self.writer.scan(from, bytes_max)
     }
 
     /// Appends entries. `done` is called when they are durable, or with an error when they never will be.
-    pub(crate) fn append(&self, entries: Vec<Entry>, done: impl FnOnce(io::Result<()>) + Send + 'static) {
-        self.writer.append(Box::new(move || entries.iter().map(encode_entry).collect()), Box::new(done));
+    pub(crate) fn append(
+        &self,
+        entries: Vec<Entry>,
+        done: impl FnOnce(io::Result<()>) + Send + 'static,
+    ) {
+        self.writer
+            .append(Box::new(move || entries.iter().map(encode_entry).collect()), Box::new(done));
     }
 
     pub(crate) async fn save_vote(&self, vote: Vote) -> io::Result<()> {
@@ -106,7 +126,10 @@ impl LogDisk {
     /// Saves how far the log is committed, as a hint for the next start. Nobody waits for it.
     pub(crate) fn save_committed(&self, committed: &LogId) {
         let before = self.commits.send_replace(Some(committed.index));
-        assert!(before <= Some(committed.index), "the commit index falls from {before:?} to {committed}");
+        assert!(
+            before <= Some(committed.index),
+            "the commit index falls from {before:?} to {committed}"
+        );
         self.writer.save_committed(codec::encode(&stored_id(committed)));
     }
 
@@ -126,33 +149,49 @@ fn wait(write: impl FnOnce(Done)) -> BoxFuture<'static, io::Result<()>> {
     let (done, written) = oneshot::channel();
     // An error: the caller has stopped.
     write(Box::new(move |result| drop(done.send(result))));
-    Box::pin(async { written.await.map_err(|_| io::Error::other("the thread that writes the log is gone"))? })
+    Box::pin(async {
+        written.await.map_err(|_| io::Error::other("the thread that writes the log is gone"))?
+    })
 }
 
 impl RecoveredLog {
     fn decode(writer: &dyn LogWriter, recovered: raft_log::RecoveredLog) -> io::Result<Self> {
         let vote: Option<(u64, u64, bool)> =
             recovered.vote.map(|bytes| codec::decode("the vote", &bytes)).transpose()?;
-        let committed: Option<StoredId> =
-            recovered.committed.map(|bytes| codec::decode("the committed index", &bytes)).transpose()?;
-        let purged: Option<StoredId> =
-            recovered.purged.map(|(_, bytes)| codec::decode("the purged index", &bytes)).transpose()?;
+        let committed: Option<StoredId> = recovered
+            .committed
+            .map(|bytes| codec::decode("the committed index", &bytes))
+            .transpose()?;
+        let purged: Option<StoredId> = recovered
+            .purged
+            .map(|(_, bytes)| codec::decode("the purged index", &bytes))
+            .transpose()?;
         let purged = purged.map(loaded_id);
         let last = match recovered.range {
             None => purged,
             Some((_, last)) => {
                 let records = writer.read(last, last + 1, usize::MAX)?;
-                records.first().map(|(index, record)| decode_entry(*index, record)).transpose()?.map(|e| e.log_id)
+                records
+                    .first()
+                    .map(|(index, record)| decode_entry(*index, record))
+                    .transpose()?
+                    .map(|e| e.log_id)
             }
         };
-        let vote = vote.map(|(term, node_id, committed)| Vote { leader_id: LeaderId { term, node_id }, committed });
+        let vote = vote.map(|(term, node_id, committed)| Vote {
+            leader_id: LeaderId { term, node_id },
+            committed,
+        });
         // Earlier builds wrote the committed index ahead of its entry. So it counts only when that entry is there, and
         // never below what was purged.
         let committed = match committed.map(loaded_id) {
             Some(id) if purged.is_none_or(|purged| purged.index < id.index) => {
                 let index = id.index + 1;
                 let records = writer.read(index, index + 1, usize::MAX)?;
-                let entry = records.first().map(|(index, record)| decode_entry(*index, record)).transpose()?;
+                let entry = records
+                    .first()
+                    .map(|(index, record)| decode_entry(*index, record))
+                    .transpose()?;
                 entry.map(|entry| entry.log_id).filter(|found| *found == id)
             }
             other => other.and(purged),
@@ -176,7 +215,8 @@ mod tests {
         ] {
             let folder = folder.path().join(what);
             let (writer, _) = WriterThread::open(&folder, || ()).expect("a log");
-            let entries = (0..=2).map(|index| Entry { log_id: log_id(4, 1, index), payload: Payload::Blank });
+            let entries =
+                (0..=2).map(|index| Entry { log_id: log_id(4, 1, index), payload: Payload::Blank });
             let records = entries.map(|entry| encode_entry(&entry)).collect();
             writer.append(Box::new(move || records), Box::new(|written| written.expect("a disk")));
             writer.save_committed(codec::encode::<StoredId>(&said));

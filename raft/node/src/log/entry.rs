@@ -109,10 +109,13 @@ mod tests {
             birth: 7,
             ..Address::default()
         };
-        let membership = Membership::new(vec![BTreeSet::from([1])], BTreeMap::from([(1, address)])).expect("valid");
-        for payload in
-            [Payload::Blank, Payload::Normal(Commands(Bytes::from_static(b"abc"))), Payload::Membership(membership)]
-        {
+        let membership = Membership::new(vec![BTreeSet::from([1])], BTreeMap::from([(1, address)]))
+            .expect("valid");
+        for payload in [
+            Payload::Blank,
+            Payload::Normal(Commands(Bytes::from_static(b"abc"))),
+            Payload::Membership(membership),
+        ] {
             let entry = Entry { log_id: log_id(3, 1, 9), payload };
             let (index, record) = encode_entry(&entry);
             assert_eq!(index, 10);

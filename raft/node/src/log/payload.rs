@@ -23,7 +23,10 @@ const COMPRESSED_MIN: usize = 1024;
 const RATIO_MAX: usize = 255;
 
 /// Joins encoded proposals into a payload. It is compressed if it may be, and if that saves an eighth.
-pub(crate) fn join<'a>(proposals: impl Iterator<Item = &'a Bytes> + Clone, may_compress: bool) -> Bytes {
+pub(crate) fn join<'a>(
+    proposals: impl Iterator<Item = &'a Bytes> + Clone,
+    may_compress: bool,
+) -> Bytes {
     let length: usize = proposals.clone().map(|p| 4 + p.len()).sum();
     let mut joined = BytesMut::with_capacity(length);
     for proposal in proposals {
@@ -107,11 +110,17 @@ mod tests {
     #[test]
     fn a_payload_is_compressed_only_where_it_shrinks() {
         let alike = Bytes::from("\"apiVersion\":\"v1\",".repeat(100));
-        assert_eq!(join([&alike].into_iter(), false).len(), 4 + alike.len(), "compression is not allowed");
+        assert_eq!(
+            join([&alike].into_iter(), false).len(),
+            4 + alike.len(),
+            "compression is not allowed"
+        );
         assert!(join_and_split(vec![alike.clone(), alike]) < 200);
         let mut noise = 1_u64;
         let random: Bytes = std::iter::repeat_with(|| {
-            noise = noise.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            noise = noise
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             noise.to_be_bytes()[0]
         })
         .take(5000)
@@ -128,7 +137,11 @@ mod tests {
                 damaged[at] ^= 1 << bit;
                 let _ = split(damaged.into());
             }
-            assert_eq!(split(sound.slice(..at)).filter(|parts| !parts.is_empty()), None, "cut at {at}");
+            assert_eq!(
+                split(sound.slice(..at)).filter(|parts| !parts.is_empty()),
+                None,
+                "cut at {at}"
+            );
         }
     }
 }

@@ -22,7 +22,9 @@ impl AppendSizes {
     fn bytes_until(&self, index: Option<u64>) -> u64 {
         let Some(index) = index else { return self.purged };
         let at = self.appends.partition_point(|(last, _)| *last <= index);
-        at.checked_sub(1).and_then(|at| self.appends.get(at)).map_or(self.purged, |(_, bytes)| *bytes)
+        at.checked_sub(1)
+            .and_then(|at| self.appends.get(at))
+            .map_or(self.purged, |(_, bytes)| *bytes)
     }
 
     fn total(&self) -> u64 {

@@ -75,7 +75,10 @@ impl EntryCache {
     fn push(&mut self, entry: Entry) {
         if let Some(last) = self.entries.back().map(|last| last.log_id) {
             let next = entry.log_id;
-            assert!(next.index == last.index + 1 && next > last, "entry {next} does not follow {last}");
+            assert!(
+                next.index == last.index + 1 && next > last,
+                "entry {next} does not follow {last}"
+            );
         }
         self.bytes += entry_size(&entry);
         self.entries.push_back(entry);
@@ -89,7 +92,9 @@ impl EntryCache {
 
     /// Drops the oldest durable entries while the cache is too large.
     fn shrink(&mut self) {
-        while self.bytes > CACHE_BYTES_MAX && self.first().is_some_and(|first| Some(first) <= self.durable) {
+        while self.bytes > CACHE_BYTES_MAX
+            && self.first().is_some_and(|first| Some(first) <= self.durable)
+        {
             self.pop_front();
         }
     }
@@ -129,10 +134,20 @@ impl EntryCache {
 }
 
 impl LogStorage {
-    pub(crate) fn new(disk: LogDisk, pending_writes: Arc<PendingWrites>, metrics: Arc<Metrics>) -> Self {
+    pub(crate) fn new(
+        disk: LogDisk,
+        pending_writes: Arc<PendingWrites>,
+        metrics: Arc<Metrics>,
+    ) -> Self {
         let counted = metrics.clone();
         disk.on_sync(Box::new(move |took| counted.fsync_us.record_duration(took)));
-        Self { disk: Arc::new(disk), cache: Arc::default(), pending_writes, size: Arc::default(), metrics }
+        Self {
+            disk: Arc::new(disk),
+            cache: Arc::default(),
+            pending_writes,
+            size: Arc::default(),
+            metrics,
+        }
     }
 
     pub(crate) fn disk(&self) -> Arc<LogDisk> {
@@ -209,7 +224,11 @@ impl RaftLogReader<TypeConfig> for LogStorage {
         Ok(entries)
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry>, io::Error> {
         self.read(start, end, READ_BYTES_MAX).await
     }
 
@@ -244,7 +263,11 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
         saved
     }
 
-    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
+    async fn append<I>(
+        &mut self,
+        entries: I,
+        callback: IOFlushed<TypeConfig>,
+    ) -> Result<(), io::Error>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -263,7 +286,8 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
                 cache.push(entry.clone());
             }
         }
-        let (writes, cache, metrics) = (self.pending_writes.clone(), self.cache.clone(), self.metrics.clone());
+        let (writes, cache, metrics) =
+            (self.pending_writes.clone(), self.cache.clone(), self.metrics.clone());
         self.disk.append(entries, move |written| {
             metrics.append_us.record_duration(writes.end(ticket));
             if written.is_ok() {
@@ -290,8 +314,15 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let after = last.map(|id| id.index);
         let committed = *self.disk.commits().borrow();
-        assert!(after >= committed, "the log is truncated after {after:?}, but committed up to {committed:?}");
-        let after = if planted!(LogTruncatedTooFar) { after.map(|index| index.saturating_sub(2)) } else { after };
+        assert!(
+            after >= committed,
+            "the log is truncated after {after:?}, but committed up to {committed:?}"
+        );
+        let after = if planted!(LogTruncatedTooFar) {
+            after.map(|index| index.saturating_sub(2))
+        } else {
+            after
+        };
         self.size.truncate(after);
         self.disk.truncate_after(after).await?;
         self.cache.lock().truncate(after);
@@ -312,7 +343,9 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
             return purged.await;
         }
         // The core sends no heartbeats while it waits here, and committed entries that outlive a crash do no harm.
-        tokio::spawn(async move { purged.await.inspect_err(|error| tracing::error!("purging the log: {error}")) });
+        tokio::spawn(async move {
+            purged.await.inspect_err(|error| tracing::error!("purging the log: {error}"))
+        });
         Ok(())
     }
 }

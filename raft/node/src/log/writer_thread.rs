@@ -32,7 +32,10 @@ pub(crate) struct WriterThread {
 
 impl WriterThread {
     /// Opens the log in a folder. Blocks. `before_write` is called before each write, on the thread that writes.
-    pub(crate) fn open(folder: &Path, before_write: impl Fn() + Send + 'static) -> io::Result<(Self, RecoveredLog)> {
+    pub(crate) fn open(
+        folder: &Path,
+        before_write: impl Fn() + Send + 'static,
+    ) -> io::Result<(Self, RecoveredLog)> {
         let (log, recovered) = raft_log::Log::open(folder)?;
         let log = Arc::new(log);
         let writes = log.clone();
@@ -70,7 +73,8 @@ impl LogWriter for WriterThread {
     }
 
     fn append(&self, records: Records, done: Done) {
-        let done = Box::new(|written: Result<(), raft_log::Error>| done(written.map_err(io::Error::from)));
+        let done =
+            Box::new(|written: Result<(), raft_log::Error>| done(written.map_err(io::Error::from)));
         let committed = self.committed.lock().take();
         self.submit(move |log| log.append(&records(), committed.as_deref(), done));
     }
@@ -146,7 +150,10 @@ mod tests {
         let (log, _) = WriterThread::open(folder.path(), before_write).expect("a log");
         let append = |index| {
             let (told, done) = mpsc::channel();
-            log.append(record(index), Box::new(move |written| told.send(written.is_ok()).expect("a test")));
+            log.append(
+                record(index),
+                Box::new(move |written| told.send(written.is_ok()).expect("a test")),
+            );
             done
         };
         let first = append(1);
@@ -155,7 +162,11 @@ mod tests {
         may_write.send(()).expect("a writer");
         may_write.send(()).expect("a writer");
         assert!(first.recv().expect("a writer") && second.recv().expect("a writer"));
-        assert_eq!(after_a_crash(folder.path()).committed, None, "appends that were queued before do not save it");
+        assert_eq!(
+            after_a_crash(folder.path()).committed,
+            None,
+            "appends that were queued before do not save it"
+        );
         let third = append(3);
         may_write.send(()).expect("a writer");
         assert!(third.recv().expect("a writer"));

@@ -73,7 +73,9 @@ impl HashResponder {
         // A member that lags further is compared in a later check.
         let _ = timeout(APPLY_WAIT, reached).await;
         let hash = self.hash_history.at(request.index);
-        if let (Some(hash), Ok(majority)) = (hash, <[u8; 16]>::try_from(&request.whole_majority[..])) {
+        if let (Some(hash), Ok(majority)) =
+            (hash, <[u8; 16]>::try_from(&request.whole_majority[..]))
+        {
             self.check_hash(request.index, hash, u128::from_be_bytes(majority));
         }
         pb::CompareResponse { header, ..self.report(hash) }
@@ -92,7 +94,9 @@ impl HashResponder {
     /// Fences this member when its state differs from that of a majority.
     fn check_hash(&self, index: u64, hash: u128, majority: u128) {
         if hash != majority {
-            let why = format!("its state at index {index} has hash {hash:032x}, that of a majority {majority:032x}");
+            let why = format!(
+                "its state at index {index} has hash {hash:032x}, that of a majority {majority:032x}"
+            );
             self.fence.diverged(&why);
         }
     }
@@ -117,12 +121,15 @@ fn compare(hashes: &BTreeMap<u64, u128>, voters: &BTreeSet<u64>) -> HashComparis
     }
     let silent = voters.len() - counts.values().sum::<usize>();
     let quorum = voters.len() / 2 + 1;
-    let Some((majority, count)) = counts.iter().max_by_key(|(_, count)| **count) else { return HashComparison::Equal };
+    let Some((majority, count)) = counts.iter().max_by_key(|(_, count)| **count) else {
+        return HashComparison::Equal;
+    };
     // The voters that did not answer could still make a majority.
     if count + silent < quorum {
         return HashComparison::NoMajority;
     }
-    let minority: BTreeSet<u64> = hashes.iter().filter(|(_, hash)| *hash != majority).map(|(id, _)| *id).collect();
+    let minority: BTreeSet<u64> =
+        hashes.iter().filter(|(_, hash)| *hash != majority).map(|(id, _)| *id).collect();
     match minority.is_empty() || *count < quorum {
         true => HashComparison::Equal,
         false => HashComparison::Minority { majority: *majority, minority },
@@ -156,7 +163,8 @@ impl ConsistencyChecker {
     /// Runs for as long as the member does.
     pub(crate) async fn run(self) {
         let mut status = self.status.clone();
-        while let Ok(term) = status.wait_for(|status| status.leads).await.map(|status| status.term) {
+        while let Ok(term) = status.wait_for(|status| status.leads).await.map(|status| status.term)
+        {
             tokio::select! {
                 biased;
                 _ = status.wait_for(|status| !status.leads || status.term != term) => {}
@@ -176,7 +184,12 @@ impl ConsistencyChecker {
             self.peers.stored_logs.update(stored_entries(&self.raft.metrics().borrow_watched()));
             let latest = self.responder.hash_history.latest();
             let index = latest.map_or(0, |(index, _)| index);
-            self.record(&mut reports, id, index, Some(self.responder.report(latest.map(|(_, hash)| hash))));
+            self.record(
+                &mut reports,
+                id,
+                index,
+                Some(self.responder.report(latest.map(|(_, hash)| hash))),
+            );
             let request = self.request(&reports, index);
             answers.extend(self.send(&request));
             // A member with a slow disk never has the latest index of a busy leader, so it is asked again.
@@ -192,7 +205,9 @@ impl ConsistencyChecker {
                 }
                 let news = self.request(&reports, index);
                 // Followers encode and admit their own writes, so they are told of a change at once.
-                if news.level != request.level || news.refusing.is_some() != request.refusing.is_some() {
+                if news.level != request.level
+                    || news.refusing.is_some() != request.refusing.is_some()
+                {
                     break;
                 }
                 tokio::select! {
@@ -225,19 +240,26 @@ impl ConsistencyChecker {
     fn update_settings(&self, reports: &Reports) -> Vec<Command> {
         let HashResponder { levels, pending, applied, .. } = &*self.responder;
         let stored = *applied.borrow();
-        let members: Vec<u64> = self.status.borrow().members.iter().map(|member| member.id).collect();
+        let members: Vec<u64> =
+            self.status.borrow().members.iter().map(|member| member.id).collect();
         let voters = self.voters();
         let of_voters = || voters.iter().filter_map(|voter| reports.latest.get(voter));
         if !self.status.borrow().ready || of_voters().count() <= voters.len() / 2 {
             return Vec::new();
         }
-        let is_of_all = members.iter().chain(&voters).all(|member| reports.latest.contains_key(member));
+        let is_of_all =
+            members.iter().chain(&voters).all(|member| reports.latest.contains_key(member));
         let lowest = self.lowest_level(reports);
         levels.record(lowest, is_of_all);
         pending.confirm_level(levels.announced_limit());
         let level = if is_of_all { Some(lowest) } else { levels.known() };
-        let of_silent = if of_voters().count() < voters.len() { stored.voter_memory_bytes } else { None };
-        let memory = of_voters().map(|report| report.memory_bytes).filter(|bytes| *bytes > 0).chain(of_silent).min();
+        let of_silent =
+            if of_voters().count() < voters.len() { stored.voter_memory_bytes } else { None };
+        let memory = of_voters()
+            .map(|report| report.memory_bytes)
+            .filter(|bytes| *bytes > 0)
+            .chain(of_silent)
+            .min();
         let mut commands = Vec::new();
         if level != stored.feature_level {
             commands.extend(level.map(|level| ClusterSetting::FeatureLevel.command(level.into())));
@@ -267,12 +289,22 @@ impl ConsistencyChecker {
     }
 
     /// Records a member's answer to the check at `index`, or that it gave none, and decides whether writes are refused.
-    fn record(&self, reports: &mut Reports, member: u64, index: u64, answer: Option<pb::CompareResponse>) {
+    fn record(
+        &self,
+        reports: &mut Reports,
+        member: u64,
+        index: u64,
+        answer: Option<pb::CompareResponse>,
+    ) {
         let voters = self.voters();
         if let Some(answer) = answer {
             match <[u8; 16]>::try_from(&answer.whole[..]) {
                 Ok(hash) => {
-                    reports.hashes.entry(index).or_default().insert(member, u128::from_be_bytes(hash));
+                    reports
+                        .hashes
+                        .entry(index)
+                        .or_default()
+                        .insert(member, u128::from_be_bytes(hash));
                     self.compare_hashes(reports, index, &voters);
                 }
                 Err(_) if reports.hashes.contains_key(&index) => {
@@ -284,12 +316,17 @@ impl ConsistencyChecker {
         } else if let Some(earlier) = reports.latest.get_mut(&member) {
             earlier.is_low = false;
         }
-        let refusal = if let Some((index, _)) = reports.diverged.filter(|(_, found)| found.elapsed() < TIMEOUT) {
-            let message =
-                format!("the members' states differ at index {index}, and none has a majority: restore a backup");
+        let refusal = if let Some((index, _)) =
+            reports.diverged.filter(|(_, found)| found.elapsed() < TIMEOUT)
+        {
+            let message = format!(
+                "the members' states differ at index {index}, and none has a majority: restore a backup"
+            );
             Some(WriteRefusal { reason: RefusalReason::Diverged, message })
         } else {
-            let low = voters.iter().filter(|voter| reports.latest.get(voter).is_some_and(|report| report.is_low));
+            let low = voters
+                .iter()
+                .filter(|voter| reports.latest.get(voter).is_some_and(|report| report.is_low));
             let heard = reports.latest.keys().copied().collect();
             self.act_on_full_disks(&voters, &heard, &low.copied().collect())
         };
@@ -301,10 +338,17 @@ impl ConsistencyChecker {
         match compare(hashes, voters) {
             HashComparison::Equal => {}
             HashComparison::Minority { majority, minority } => {
-                tracing::error!(index, ?minority, "the states of these members differ from that of a majority");
+                tracing::error!(
+                    index,
+                    ?minority,
+                    "the states of these members differ from that of a majority"
+                );
                 let whole_majority = majority.to_be_bytes().to_vec().into();
                 tokio::spawn(join_all(
-                    self.send(&pb::CompareRequest { whole_majority, ..self.request(reports, index) }),
+                    self.send(&pb::CompareRequest {
+                        whole_majority,
+                        ..self.request(reports, index)
+                    }),
                 ));
                 if let Some(own) = hashes.get(&self.peers.headers.id) {
                     self.responder.check_hash(index, *own, majority);
@@ -332,7 +376,9 @@ impl ConsistencyChecker {
     ) -> Option<WriteRefusal> {
         let id = self.peers.headers.id;
         let refuse = |which: &str| {
-            let message = format!("the disk of {which} is nearly full; make room there, or delete and compact");
+            let message = format!(
+                "the disk of {which} is nearly full; make room there, or delete and compact"
+            );
             Some(WriteRefusal { reason: RefusalReason::NoSpace, message })
         };
         if voters.len() - low.len() <= voters.len() / 2 {
@@ -344,7 +390,8 @@ impl ConsistencyChecker {
         }
         // Writes go on meanwhile: the reserve is large enough for them.
         let unfit = &(voters - heard) | low;
-        let Some(to) = choose_successor_except(&self.raft.metrics().borrow_watched(), &unfit) else {
+        let Some(to) = choose_successor_except(&self.raft.metrics().borrow_watched(), &unfit)
+        else {
             return refuse(&format!("member {id}, which leads,"));
         };
         tracing::warn!(to, "the disk is nearly full: handing leadership over");
@@ -371,13 +418,15 @@ impl ConsistencyChecker {
         request: &pb::CompareRequest,
     ) -> Vec<impl Future<Output = (u64, u64, Option<pb::CompareResponse>)> + use<>> {
         let membership = self.raft.metrics().borrow_watched().membership_config.clone();
-        let others = membership.membership().nodes().filter(|(id, _)| **id != self.peers.headers.id);
+        let others =
+            membership.membership().nodes().filter(|(id, _)| **id != self.peers.headers.id);
         let calls = others.map(|(&member, address)| {
             let peers = self.peers.clone();
             let client = peers.client(member, &address.peer, Lane::Control).ok();
             let address = address.peer.clone();
             let index = request.index;
-            let request = pb::CompareRequest { header: peers.headers.to(member), ..request.clone() };
+            let request =
+                pb::CompareRequest { header: peers.headers.to(member), ..request.clone() };
             let call = async move {
                 let Ok(answer) = timeout(TIMEOUT, client?.compare(request)).await.ok()? else {
                     // A member that has lost its data, or went back to an old disk, learns from this where its cluster is.
@@ -401,7 +450,11 @@ mod tests {
     fn only_a_majority_of_all_voters_decides() {
         let check = |hashes: &[(u64, u128)], voters: u64, expected: HashComparison| {
             let hashes: BTreeMap<u64, u128> = hashes.iter().copied().collect();
-            assert_eq!(compare(&hashes, &(1..=voters).collect()), expected, "{hashes:?} of {voters}");
+            assert_eq!(
+                compare(&hashes, &(1..=voters).collect()),
+                expected,
+                "{hashes:?} of {voters}"
+            );
         };
         let differ = |majority, minority: &[u64]| HashComparison::Minority {
             majority,

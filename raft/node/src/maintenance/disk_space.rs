@@ -37,7 +37,11 @@ pub(crate) struct DiskSpace {
 
 impl DiskSpace {
     pub(crate) fn new(folder: &Path, reserve_bytes: u64) -> Self {
-        Self { folder: folder.to_owned(), reserve_bytes, free: AtomicU8::new(FreeSpace::Enough as u8) }
+        Self {
+            folder: folder.to_owned(),
+            reserve_bytes,
+            free: AtomicU8::new(FreeSpace::Enough as u8),
+        }
     }
 
     /// How much space is free.
@@ -103,7 +107,8 @@ fn free_bytes(folder: &Path) -> Option<u64> {
 /// After space was low, a quarter more than the reserve must be free, so that writes do not begin and end with every
 /// flush.
 fn classify(before: FreeSpace, free: u64, reserve: u64) -> FreeSpace {
-    let enough = if before == FreeSpace::Enough { reserve } else { reserve.saturating_add(reserve / 4) };
+    let enough =
+        if before == FreeSpace::Enough { reserve } else { reserve.saturating_add(reserve / 4) };
     match free {
         free if free >= enough => FreeSpace::Enough,
         free if free >= reserve / 4 => FreeSpace::Low,

@@ -20,7 +20,11 @@ use crate::timeouts::CALL_TIMEOUT;
 const SAMPLES_MAX: u32 = 200;
 
 /// Runs for as long as `store` lives.
-pub(crate) async fn run(store: Weak<dyn Store>, mut status: watch::Receiver<StoreStatus>, policy: Compaction) {
+pub(crate) async fn run(
+    store: Weak<dyn Store>,
+    mut status: watch::Receiver<StoreStatus>,
+    policy: Compaction,
+) {
     if policy.every.is_zero() {
         return;
     }
@@ -62,10 +66,15 @@ async fn lead(store: &Weak<dyn Store>, policy: Compaction) -> Option<()> {
 }
 
 /// The compaction is a proposal of its own, because a full disk accepts only that.
-async fn propose(store: &dyn Store, ages: &RevisionAges, is_changed: bool) -> Result<(), ProposeError> {
+async fn propose(
+    store: &dyn Store,
+    ages: &RevisionAges,
+    is_changed: bool,
+) -> Result<(), ProposeError> {
     let record = ages.record(wall_clock_ms());
     if ages.expired > store.snapshot().compacted() {
-        let outcomes = store.propose(vec![Command::Compact { revision: ages.expired }], deadline()).await?;
+        let outcomes =
+            store.propose(vec![Command::Compact { revision: ages.expired }], deadline()).await?;
         // Otherwise a client has just compacted further.
         if let [Outcome::Compacted { revision }] = outcomes[..] {
             tracing::info!(revision, "history is compacted");
@@ -94,13 +103,16 @@ struct RevisionAges {
 
 impl RevisionAges {
     fn of(record: &RevisionTimes, now_ms: u64) -> Self {
-        let aged =
-            |(revision, at_ms): &(Revision, u64)| (*revision, Duration::from_millis(now_ms.saturating_sub(*at_ms)));
+        let aged = |(revision, at_ms): &(Revision, u64)| {
+            (*revision, Duration::from_millis(now_ms.saturating_sub(*at_ms)))
+        };
         Self { expired: record.expired, samples: record.samples.iter().map(aged).collect() }
     }
 
     fn record(&self, now_ms: u64) -> RevisionTimes {
-        let dated = |(revision, age): &(Revision, Duration)| (*revision, now_ms.saturating_sub(age.as_millis() as u64));
+        let dated = |(revision, age): &(Revision, Duration)| {
+            (*revision, now_ms.saturating_sub(age.as_millis() as u64))
+        };
         RevisionTimes { expired: self.expired, samples: self.samples.iter().map(dated).collect() }
     }
 
@@ -127,7 +139,11 @@ impl RevisionAges {
         let interval = sample_interval(policy);
         let expiry = self.samples.first().map(|(_, age)| policy.keep.saturating_sub(*age));
         let sample = self.samples.last().map(|(_, age)| interval.saturating_sub(*age));
-        [expiry, sample].into_iter().flatten().filter(|pause| !pause.is_zero()).fold(interval, Duration::min)
+        [expiry, sample]
+            .into_iter()
+            .flatten()
+            .filter(|pause| !pause.is_zero())
+            .fold(interval, Duration::min)
     }
 }
 
@@ -143,18 +159,27 @@ mod tests {
     #[test]
     fn retention_holds_however_long_leaders_live() {
         for (every_s, keep_s) in [(300, 300), (3600, 86_400), (3600, 5400)] {
-            let policy = Compaction { every: Duration::from_secs(every_s), keep: Duration::from_secs(keep_s) };
+            let policy = Compaction {
+                every: Duration::from_secs(every_s),
+                keep: Duration::from_secs(keep_s),
+            };
             for life_s in [1, 45, 1000, 500_000] {
                 let mut record = RevisionTimes::default();
                 for elected_s in (1..keep_s * 3).step_by(life_s) {
                     let mut ages = RevisionAges::of(&record, elected_s * 1000);
                     let mut now_s = elected_s;
                     while now_s < elected_s + life_s as u64 {
-                        assert!(now_s - record.expired <= keep_s + every_s, "too late at {now_s}: {record:?}");
+                        assert!(
+                            now_s - record.expired <= keep_s + every_s,
+                            "too late at {now_s}: {record:?}"
+                        );
                         if ages.update(now_s, policy) {
                             record = ages.record(now_s * 1000);
                         }
-                        assert!(record.expired <= now_s.saturating_sub(keep_s), "too early at {now_s}: {record:?}");
+                        assert!(
+                            record.expired <= now_s.saturating_sub(keep_s),
+                            "too early at {now_s}: {record:?}"
+                        );
 
                         let pause = ages.next_update(policy);
                         ages.grow_older(pause);

@@ -60,7 +60,12 @@ pub(crate) fn responder(
 
 /// Starts the upkeep of log, state and disk. `store` is this member itself, through which the leader compacts the
 /// history.
-pub(crate) fn start(context: &Context, maintained: Maintained, responder: Arc<HashResponder>, store: Weak<dyn Store>) {
+pub(crate) fn start(
+    context: &Context,
+    maintained: Maintained,
+    responder: Arc<HashResponder>,
+    store: Weak<dyn Store>,
+) {
     let Maintained { log_size, log_cache, retention, scrubber } = maintained;
     let Context { config, raft, peers, reader, applied, status, .. } = context.clone();
     tokio::spawn(snapshot_policy::run(context.clone(), log_size, retention));
@@ -69,6 +74,9 @@ pub(crate) fn start(context: &Context, maintained: Maintained, responder: Arc<Ha
     if let Some(scrubber) = scrubber {
         tokio::spawn(scrubber.run());
     }
-    tokio::spawn(ConsistencyChecker { raft, peers, store: store.clone(), status: status.clone(), responder }.run());
+    tokio::spawn(
+        ConsistencyChecker { raft, peers, store: store.clone(), status: status.clone(), responder }
+            .run(),
+    );
     tokio::spawn(history_compaction::run(store, status, config.compaction));
 }

@@ -73,7 +73,10 @@ impl Scrubber {
         let state = self.state.clone();
         self.wal(run_blocking(move || state.folder()).await?).await?;
         let (store, mut position) = (self.state.clone(), raft_log::ScanPosition::default());
-        self.pieces(move || store.scan(&mut position, PIECE_BYTES).map(|piece| (piece.bytes, piece.is_last))).await?;
+        self.pieces(move || {
+            store.scan(&mut position, PIECE_BYTES).map(|piece| (piece.bytes, piece.is_last))
+        })
+        .await?;
         self.memory().await?;
         self.checkpoint().await
     }
@@ -87,8 +90,11 @@ impl Scrubber {
             let before = scrub.bytes;
             state.scrub(&mut scrub, PIECE_BYTES);
             if scrub.is_complete && scrub.hash != state.expected_scrub_hash() {
-                let detail =
-                    format!("its live keys have hash {:032x}, not {:032x}", scrub.hash, state.expected_scrub_hash());
+                let detail = format!(
+                    "its live keys have hash {:032x}, not {:032x}",
+                    scrub.hash,
+                    state.expected_scrub_hash()
+                );
                 return Err(Error::Damaged { what: "the state in memory", detail });
             }
             Ok((scrub.bytes - before, scrub.is_complete))
@@ -132,13 +138,17 @@ impl Scrubber {
         let path = checkpoint.path().to_owned();
         let open = move || CheckpointReader::open(&path);
         let (reader, mut position) = (run_blocking(open).await?, raft_log::ScanPosition::default());
-        let read =
-            self.pieces(move || reader.scan(&mut position, PIECE_BYTES).map(|piece| (piece.bytes, piece.is_last)));
+        let read = self.pieces(move || {
+            reader.scan(&mut position, PIECE_BYTES).map(|piece| (piece.bytes, piece.is_last))
+        });
         read.await.map_err(|error| in_snapshot(error, checkpoint.path()))
     }
 
     /// Reads one piece after the other until the last, at the rate for the disk.
-    async fn pieces(&self, work: impl FnMut() -> Result<(u64, bool), Error> + Send + 'static) -> io::Result<()> {
+    async fn pieces(
+        &self,
+        work: impl FnMut() -> Result<(u64, bool), Error> + Send + 'static,
+    ) -> io::Result<()> {
         self.pieces_at(self.config.bytes_per_second, work).await
     }
 
@@ -150,7 +160,8 @@ impl Scrubber {
     ) -> io::Result<()> {
         loop {
             let (bytes, is_last);
-            (work, (bytes, is_last)) = run_blocking(move || work().map(|done| (work, done))).await?;
+            (work, (bytes, is_last)) =
+                run_blocking(move || work().map(|done| (work, done))).await?;
             self.metrics.scrub_bytes.fetch_add(bytes, Ordering::Relaxed);
             if is_last {
                 return Ok(());
@@ -169,6 +180,8 @@ fn in_snapshot(error: io::Error, path: &Path) -> io::Error {
     error
 }
 
-async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, Error> + Send + 'static) -> io::Result<T> {
+async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> io::Result<T> {
     Ok(tokio::task::spawn_blocking(work).await.map_err(io::Error::other)??)
 }

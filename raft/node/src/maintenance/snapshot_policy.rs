@@ -56,17 +56,23 @@ pub(crate) async fn run(context: Context, size: Arc<LogSize>, retention: LogRete
             increment(&metrics.snapshots_built);
             requested = None;
         }
-        if requested.is_none() && applied > snapshot && size.bytes_after(snapshot) >= limits.snapshot_log_bytes {
+        if requested.is_none()
+            && applied > snapshot
+            && size.bytes_after(snapshot) >= limits.snapshot_log_bytes
+        {
             requested = applied;
             if raft.trigger().snapshot().await.is_err() {
                 return;
             }
         }
         let keep = kept_bytes(limits.keep_log_bytes, context.applied.borrow().size_bytes);
-        let retained_max = keep.saturating_add(limits.snapshot_log_bytes).saturating_mul(RETAINED_MAX_TIMES);
+        let retained_max =
+            keep.saturating_add(limits.snapshot_log_bytes).saturating_mul(RETAINED_MAX_TIMES);
         let Some(upto) = size.purgeable(snapshot, keep) else { continue };
         let upto = match retention.lowest() {
-            Some(retained) if size.bytes_after(Some(retained)) <= retained_max => upto.min(retained),
+            Some(retained) if size.bytes_after(Some(retained)) <= retained_max => {
+                upto.min(retained)
+            }
             _ => upto,
         };
         if Some(upto) > purged && raft.trigger().purge_log(upto).await.is_err() {
@@ -81,6 +87,9 @@ mod tests {
 
     #[test]
     fn the_kept_log_grows_with_a_large_store() {
-        assert_eq!([0, 1000 << 20, 5 << 30].map(|store| kept_bytes(64 << 20, store)), [64 << 20, 64 << 20, 640 << 20]);
+        assert_eq!(
+            [0, 1000 << 20, 5 << 30].map(|store| kept_bytes(64 << 20, store)),
+            [64 << 20, 64 << 20, 640 << 20]
+        );
     }
 }

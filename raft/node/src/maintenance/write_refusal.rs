@@ -40,12 +40,18 @@ impl CurrentRefusal {
 
     /// What this member tells the others as the leader.
     pub(crate) fn announcement(&self) -> Option<pb::Refusing> {
-        Some(convert::refusal_to_pb(&self.current()?, self.is_disk_critical.load(Ordering::Relaxed)))
+        Some(convert::refusal_to_pb(
+            &self.current()?,
+            self.is_disk_critical.load(Ordering::Relaxed),
+        ))
     }
 
     /// Takes in the leader's announcement.
     pub(crate) fn follow(&self, refusing: Option<&pb::Refusing>) {
-        self.record(refusing.map(convert::refusal_from_pb), refusing.is_some_and(|refusing| refusing.is_leader_full));
+        self.record(
+            refusing.map(convert::refusal_from_pb),
+            refusing.is_some_and(|refusing| refusing.is_leader_full),
+        );
     }
 
     fn record(&self, refusal: Option<WriteRefusal>, is_leader_full: bool) {
@@ -68,15 +74,21 @@ impl CurrentRefusal {
 
     /// The refusal in force.
     pub(crate) fn current(&self) -> Option<WriteRefusal> {
-        self.last.lock().as_ref().filter(|(_, at)| at.elapsed() < VALID_FOR).map(|(refusal, _)| refusal.clone())
+        self.last
+            .lock()
+            .as_ref()
+            .filter(|(_, at)| at.elapsed() < VALID_FOR)
+            .map(|(refusal, _)| refusal.clone())
     }
 
     /// Why these commands are refused. Those that free space are accepted, and on a nearly full disk the Leases of nodes.
     pub(crate) fn check(&self, commands: &[Command]) -> Option<WriteRefusal> {
         let refusal = self.current()?;
-        let is_full = self.is_disk_critical.load(Ordering::Relaxed) || self.is_leader_full.load(Ordering::Relaxed);
+        let is_full = self.is_disk_critical.load(Ordering::Relaxed)
+            || self.is_leader_full.load(Ordering::Relaxed);
         let takes_leases = refusal.reason == RefusalReason::NoSpace && !is_full;
-        let is_accepted = |command| frees_space(command) || (takes_leases && renews_node_lease(command));
+        let is_accepted =
+            |command| frees_space(command) || (takes_leases && renews_node_lease(command));
         (!commands.iter().all(is_accepted)).then_some(refusal)
     }
 }
@@ -93,9 +105,10 @@ fn frees_space(command: &Command) -> bool {
     match command.unattributed() {
         Command::Object(object) => object.action == Action::Delete,
         Command::EtcdTxn(txn) => has_no_put(txn),
-        Command::Compact { .. } | Command::History(_) | Command::LeaseRevoke { .. } | Command::LeaseExpire { .. } => {
-            true
-        }
+        Command::Compact { .. }
+        | Command::History(_)
+        | Command::LeaseRevoke { .. }
+        | Command::LeaseExpire { .. } => true,
         // A new leader needs them, and a new member whose disk has space.
         Command::OpenEpoch { .. }
         | Command::OpenLeaseEpoch { .. }
@@ -126,13 +139,22 @@ mod tests {
     fn commands_that_free_space_are_accepted() {
         let refusal = CurrentRefusal::default();
         let put = |key: &'static [u8]| {
-            Op::Put(Put { key: Bytes::from_static(key), value: None, lease: None, want_previous: false })
+            Op::Put(Put {
+                key: Bytes::from_static(key),
+                value: None,
+                lease: None,
+                want_previous: false,
+            })
         };
         let keys = KeyRange { start: Bytes::from_static(b"k"), end: RangeEnd::Same };
         let delete = Op::Delete(Delete { keys, want_previous: false });
         let txn = |then: Vec<Op>| Command::EtcdTxn(Txn { then, ..Txn::default() });
         let check = |command: Command, is_accepted: bool| {
-            assert_eq!(refusal.check(std::slice::from_ref(&command)).is_none(), is_accepted, "{command:?}");
+            assert_eq!(
+                refusal.check(std::slice::from_ref(&command)).is_none(),
+                is_accepted,
+                "{command:?}"
+            );
         };
         check(Command::LeaseGrant { id: 1, ttl_s: 5 }, true);
         let full = WriteRefusal { reason: RefusalReason::NoSpace, message: "full".to_owned() };
@@ -161,7 +183,10 @@ mod tests {
                 key: format!("/registry/coordination.k8s.io/leases/{namespace}/n1").into(),
                 epoch: None,
                 expect: Expect::At(1),
-                action: Action::Put(Payload::Object { json: vec![b' '; bytes].into(), splice_at: 0 }),
+                action: Action::Put(Payload::Object {
+                    json: vec![b' '; bytes].into(),
+                    splice_at: 0,
+                }),
             });
             assert_eq!(
                 refusal.check(std::slice::from_ref(&renewal)).is_none(),
@@ -173,7 +198,10 @@ mod tests {
                 refusal.set_disk_critical(is_critical);
                 follower.follow(refusal.announcement().as_ref());
                 for member in [&refusal, &follower] {
-                    assert_eq!(member.check(std::slice::from_ref(&renewal)).is_none(), is_accepted && !is_critical);
+                    assert_eq!(
+                        member.check(std::slice::from_ref(&renewal)).is_none(),
+                        is_accepted && !is_critical
+                    );
                 }
             }
         }

@@ -96,7 +96,9 @@ impl AdminClient {
     pub(crate) async fn add(&self, member: &Member, deadline: Instant) -> Result<u64, AdminError> {
         let address = Address::from(member);
         // Asked without an id first, so that a refusal costs none.
-        if let Answer::Reserved(id) = self.request(Order::Add(convert::member_to_pb(0, &address)), deadline).await? {
+        if let Answer::Reserved(id) =
+            self.request(Order::Add(convert::member_to_pb(0, &address)), deadline).await?
+        {
             return Ok(id);
         }
         let id = self.mint_id(deadline).await?;
@@ -109,28 +111,45 @@ impl AdminClient {
         let outcomes = store.propose(vec![Command::AllocateMemberId], deadline.into_std()).await;
         match outcomes.as_deref() {
             Ok([Outcome::MemberIdAllocated { id }]) => Ok(*id),
-            Ok(other) => Err(AdminError::Refused(format!("unexpected result of allocating an id: {other:?}"))),
+            Ok(other) => Err(AdminError::Refused(format!(
+                "unexpected result of allocating an id: {other:?}"
+            ))),
             Err(e) => Err(AdminError::DeadlineExceeded(e.to_string())),
         }
     }
 
     /// Sets the peer address of a member, and waits until this member sees it.
-    pub(crate) async fn set_address(&self, id: u64, peer: &str, deadline: Instant) -> Result<(), AdminError> {
+    pub(crate) async fn set_address(
+        &self,
+        id: u64,
+        peer: &str,
+        deadline: Instant,
+    ) -> Result<(), AdminError> {
         let order = pb::AddressOrder { id, peer_address: peer.to_owned() };
         self.request(Order::Address(order), deadline).await?;
-        let reached =
-            |status: &StoreStatus| status.members.iter().find(|m| m.id == id).is_none_or(|m| m.peer_address == peer);
+        let reached = |status: &StoreStatus| {
+            status.members.iter().find(|m| m.id == id).is_none_or(|m| m.peer_address == peer)
+        };
         self.wait_until(reached, deadline).await
     }
 
     /// Tells the leader which addresses this member was started with.
-    pub(crate) async fn report_addresses(&self, member: pb::Member, deadline: Instant) -> Result<(), AdminError> {
+    pub(crate) async fn report_addresses(
+        &self,
+        member: pb::Member,
+        deadline: Instant,
+    ) -> Result<(), AdminError> {
         self.request(Order::Started(member), deadline).await.map(drop)
     }
 
     /// Sets what a member is meant to be, and waits until it is. When it has to wait, returns at once what it waits
     /// for.
-    pub(crate) async fn set_kind(&self, id: u64, kind: MemberKind, deadline: Instant) -> Result<String, AdminError> {
+    pub(crate) async fn set_kind(
+        &self,
+        id: u64,
+        kind: MemberKind,
+        deadline: Instant,
+    ) -> Result<String, AdminError> {
         let order = pb::KindOrder { id, kind: convert::kind_to_pb(kind).into() };
         let answer = self.request(Order::Kind(order), deadline).await?;
         let Answer::Done(note) = answer else { return Ok(String::new()) };
@@ -141,7 +160,12 @@ impl AdminClient {
     }
 
     /// Waits until this member sees that another is of this kind.
-    async fn wait_for_kind(&self, id: u64, kind: MemberKind, deadline: Instant) -> Result<(), AdminError> {
+    async fn wait_for_kind(
+        &self,
+        id: u64,
+        kind: MemberKind,
+        deadline: Instant,
+    ) -> Result<(), AdminError> {
         let reached = |status: &StoreStatus| {
             let member = status.members.iter().find(|m| m.id == id);
             match kind {
@@ -154,14 +178,18 @@ impl AdminClient {
         self.wait_until(reached, deadline).await
     }
 
-    async fn wait_until(&self, reached: impl FnMut(&StoreStatus) -> bool, deadline: Instant) -> Result<(), AdminError> {
+    async fn wait_until(
+        &self,
+        reached: impl FnMut(&StoreStatus) -> bool,
+        deadline: Instant,
+    ) -> Result<(), AdminError> {
         let mut status = self.status.clone();
         match tokio::time::timeout_at(deadline, status.wait_for(reached)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(AdminError::Stopping),
-            Err(_) => {
-                Err(AdminError::DeadlineExceeded("the request is committed, and autopilot is applying it".to_owned()))
-            }
+            Err(_) => Err(AdminError::DeadlineExceeded(
+                "the request is committed, and autopilot is applying it".to_owned(),
+            )),
         }
     }
 
@@ -172,11 +200,16 @@ impl AdminClient {
             self.request(Order::Transfer(to), deadline).await?;
             // The transfer is one message without an answer, so it may have to be sent again.
             let attempt = deadline.min(Instant::now() + Duration::from_secs(1));
-            match tokio::time::timeout_at(attempt, status.wait_for(|s| s.leader == Some(to))).await {
+            match tokio::time::timeout_at(attempt, status.wait_for(|s| s.leader == Some(to))).await
+            {
                 Ok(Ok(_)) => return Ok(()),
                 Ok(Err(_)) => return Err(AdminError::Stopping),
                 Err(_) if Instant::now() < deadline => {}
-                Err(_) => return Err(AdminError::DeadlineExceeded("the successor has not taken over".to_owned())),
+                Err(_) => {
+                    return Err(AdminError::DeadlineExceeded(
+                        "the successor has not taken over".to_owned(),
+                    ));
+                }
             }
         }
     }
@@ -219,7 +252,13 @@ impl AdminClient {
         }
     }
 
-    async fn send(&self, leader: u64, address: &str, order: &Order, until: Instant) -> Option<Answer> {
+    async fn send(
+        &self,
+        leader: u64,
+        address: &str,
+        order: &Order,
+        until: Instant,
+    ) -> Option<Answer> {
         let mut client = self.peers.client(leader, address, Lane::Control).ok()?;
         let timeout = until.saturating_duration_since(Instant::now());
         let request = pb::AdministerRequest {
@@ -227,7 +266,11 @@ impl AdminClient {
             timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
             order: Some(order.clone()),
         };
-        let response = tokio::time::timeout(timeout, client.administer(request)).await.ok()?.ok()?.into_inner();
+        let response = tokio::time::timeout(timeout, client.administer(request))
+            .await
+            .ok()?
+            .ok()?
+            .into_inner();
         self.peers.headers.check(response.header.as_ref()).ok()?;
         response.result
     }

@@ -44,7 +44,9 @@ impl AdminHandler {
         match order {
             Order::Status(_) => Answer::Status(self.status(&seen)),
             Order::Add(member) => self.add(&seen, &member).await,
-            Order::Kind(order) => self.set_kind(&seen, order.id, convert::kind_from_pb(order.kind())).await,
+            Order::Kind(order) => {
+                self.set_kind(&seen, order.id, convert::kind_from_pb(order.kind())).await
+            }
             Order::Transfer(to) => self.transfer(&seen, to).await,
             Order::Left(id) => self.left(&seen, id).await,
             Order::Address(order) => self.set_address(&seen, order.id, order.peer_address).await,
@@ -58,17 +60,19 @@ impl AdminHandler {
 
     fn status(&self, seen: &Observation) -> pb::ClusterStatus {
         let view = &seen.view;
-        let members = seen.metrics.membership_config.membership().nodes().map(|(id, address)| pb::MemberStatus {
-            member: Some(convert::member_to_pb(*id, address)),
-            voter: view.is_voter(*id),
-            matched_index: matched_entries(&seen.metrics, *id),
-            silent_ms: view.members.get(id).map_or(0, |seen| millis(seen.silent)),
-            note: self.note(view, *id),
-            timing: if *id == view.leader {
-                Some(self.peers.timeouts.to_pb())
-            } else {
-                self.peers.followers.get(*id).report.timing
-            },
+        let members = seen.metrics.membership_config.membership().nodes().map(|(id, address)| {
+            pb::MemberStatus {
+                member: Some(convert::member_to_pb(*id, address)),
+                voter: view.is_voter(*id),
+                matched_index: matched_entries(&seen.metrics, *id),
+                silent_ms: view.members.get(id).map_or(0, |seen| millis(seen.silent)),
+                note: self.note(view, *id),
+                timing: if *id == view.leader {
+                    Some(self.peers.timeouts.to_pb())
+                } else {
+                    self.peers.followers.get(*id).report.timing
+                },
+            }
         });
         pb::ClusterStatus {
             leader: view.leader,
@@ -85,8 +89,13 @@ impl AdminHandler {
             return "its disk went back in time: it rejoins with a new id".to_owned();
         }
         let follower = self.peers.followers.get(id);
-        if follower.has_answered_within(self.policy.fresh) && follower.report.unreached.contains(&view.leader) {
-            return format!("it cannot connect to the leader: open {} to it", self.peers.addresses.own());
+        if follower.has_answered_within(self.policy.fresh)
+            && follower.report.unreached.contains(&view.leader)
+        {
+            return format!(
+                "it cannot connect to the leader: open {} to it",
+                self.peers.addresses.own()
+            );
         }
         kind_change::promotion_blocker(view, &self.policy, id).unwrap_or_default()
     }
@@ -97,7 +106,9 @@ impl AdminHandler {
         let (id, mut address) = (member.id, convert::address_from_pb(member));
         address.birth = 0;
         if self.removed_ids.contains(id) {
-            return Answer::Refused(format!("id {id} was removed from the cluster and is not used again"));
+            return Answer::Refused(format!(
+                "id {id} was removed from the cluster and is not used again"
+            ));
         }
         if seen.view.members.contains_key(&id) {
             return Answer::Done(String::new());
@@ -115,15 +126,24 @@ impl AdminHandler {
                 known.name
             ));
         }
-        let at_address =
-            seen.metrics.membership_config.membership().nodes().find(|(_, known)| known.peer == address.peer);
+        let at_address = seen
+            .metrics
+            .membership_config
+            .membership()
+            .nodes()
+            .find(|(_, known)| known.peer == address.peer);
         match at_address {
             // Given away at once: another member from this address, also the same one after a lost answer, gets a new
             // id.
             Some((reserved, known)) if id == 0 && known.is_reserved() && !address.is_reserved() => {
-                let kind = if address.kind == MemberKind::Replica { address.kind } else { known.kind };
-                let joined = self.changes.set_member(*reserved, Address { kind, ..address }, seen.at).await;
-                return joined.map_or_else(|NotNow(why)| Answer::Later(why), |()| Answer::Reserved(*reserved));
+                let kind =
+                    if address.kind == MemberKind::Replica { address.kind } else { known.kind };
+                let joined =
+                    self.changes.set_member(*reserved, Address { kind, ..address }, seen.at).await;
+                return joined.map_or_else(
+                    |NotNow(why)| Answer::Later(why),
+                    |()| Answer::Reserved(*reserved),
+                );
             }
             Some(_) if address.is_reserved() => {
                 return Answer::Refused(format!("{} is a member's address already", address.peer));
@@ -141,19 +161,26 @@ impl AdminHandler {
         let address = seen.metrics.membership_config.membership().get_node(&id).cloned();
         match (kind_change::check(&seen.view, &self.policy, id, kind), address) {
             (KindChange::Already, _) => Answer::Done(String::new()),
-            (KindChange::Refused(why), _) if seen.view.is_uncertain(&self.policy) => Answer::Later(why),
+            (KindChange::Refused(why), _) if seen.view.is_uncertain(&self.policy) => {
+                Answer::Later(why)
+            }
             (KindChange::Refused(why), _) => Answer::Refused(why),
             (KindChange::Unknown, _) | (_, None) => self.unknown(seen, id, kind),
             (KindChange::Set(note), Some(address)) => {
                 let address = Address { kind, ..address };
-                answer(self.changes.set_member(id, address, seen.at).await, note.unwrap_or_default())
+                answer(
+                    self.changes.set_member(id, address, seen.at).await,
+                    note.unwrap_or_default(),
+                )
             }
         }
     }
 
     async fn set_address(&self, seen: &Observation, id: u64, peer: String) -> Answer {
         let membership = seen.metrics.membership_config.membership();
-        let Some(known) = membership.get_node(&id).cloned() else { return self.unknown(seen, id, MemberKind::Master) };
+        let Some(known) = membership.get_node(&id).cloned() else {
+            return self.unknown(seen, id, MemberKind::Master);
+        };
         if known.peer == peer {
             return Answer::Done(String::new());
         }
@@ -172,7 +199,13 @@ impl AdminHandler {
         match verify_addresses(&self.peers, known, member).await {
             Ok(verified) if verified == *known => Answer::Done(String::new()),
             Ok(verified) => {
-                tracing::info!(member = member.id, from = known.peer, to = verified.peer, "{} has moved", known.name);
+                tracing::info!(
+                    member = member.id,
+                    from = known.peer,
+                    to = verified.peer,
+                    "{} has moved",
+                    known.name
+                );
                 answer(self.changes.set_member(member.id, verified, seen.at).await, String::new())
             }
             Err(why) => Answer::Refused(why),
@@ -191,7 +224,9 @@ impl AdminHandler {
     }
 
     async fn transfer(&self, seen: &Observation, to: u64) -> Answer {
-        let Some(known) = seen.view.members.get(&to) else { return self.unknown(seen, to, MemberKind::Master) };
+        let Some(known) = seen.view.members.get(&to) else {
+            return self.unknown(seen, to, MemberKind::Master);
+        };
         if to == seen.view.leader {
             return Answer::Done(String::new());
         }
@@ -211,12 +246,18 @@ impl AdminHandler {
     async fn left(&self, seen: &Observation, id: u64) -> Answer {
         let Some(known) = seen.view.members.get(&id) else { return Answer::Done(String::new()) };
         if known.kind != MemberKind::Leaving {
-            return Answer::Refused(format!("{} is not leaving: trireme cluster remove {}", known.name, known.name));
+            return Answer::Refused(format!(
+                "{} is not leaving: trireme cluster remove {}",
+                known.name, known.name
+            ));
         }
         if known.voter {
             return Answer::Later(format!("{} still votes", known.name));
         }
-        answer(self.changes.apply(ChangeMembers::RemoveNodes([id].into()), seen.at).await, String::new())
+        answer(
+            self.changes.apply(ChangeMembers::RemoveNodes([id].into()), seen.at).await,
+            String::new(),
+        )
     }
 }
 
@@ -233,7 +274,11 @@ fn millis(duration: Duration) -> u64 {
 
 /// The addresses for the membership of a member that was started with these, or why they cannot be right. A new peer
 /// address counts only when the member answers there, and no longer at the old one.
-async fn verify_addresses(peers: &Arc<Peers>, known: &Address, started: &pb::Member) -> Result<Address, String> {
+async fn verify_addresses(
+    peers: &Arc<Peers>,
+    known: &Address,
+    started: &pb::Member,
+) -> Result<Address, String> {
     let now = convert::address_from_pb(started);
     let mut verified = Address { etcd: now.etcd, ..known.clone() };
     if !now.api.is_empty() && !is_unspecified(&now.api) {
@@ -241,7 +286,10 @@ async fn verify_addresses(peers: &Arc<Peers>, known: &Address, started: &pb::Mem
     }
     if now.peer != known.peer && !answers_at(peers, started.id, &known.peer).await {
         if !answers_at(peers, started.id, &now.peer).await {
-            return Err(format!("it is unreachable at {}: set its address with --advertise-peer", now.peer));
+            return Err(format!(
+                "it is unreachable at {}: set its address with --advertise-peer",
+                now.peer
+            ));
         }
         verified.peer = now.peer;
     }
@@ -251,5 +299,6 @@ async fn verify_addresses(peers: &Arc<Peers>, known: &Address, started: &pb::Mem
 /// Whether a member answers at an address.
 async fn answers_at(peers: &Arc<Peers>, member: u64, address: &str) -> bool {
     // An unspecified address, such as 0.0.0.0, leads to this member's own machine.
-    !is_unspecified(address) && hello(peers, 0, member, address).await.is_ok_and(|answer| answer.id == member)
+    !is_unspecified(address)
+        && hello(peers, 0, member, address).await.is_ok_and(|answer| answer.id == member)
 }

@@ -64,7 +64,8 @@ pub(crate) fn next_change(view: &ClusterView, policy: &Autopilot) -> Option<Plan
     }
     match target_voters(view, policy) {
         Some(target) if !target.contains(&view.leader) => {
-            let successors = target.iter().filter(|id| view.is_voter(**id) && view.is_fresh(**id, policy));
+            let successors =
+                target.iter().filter(|id| view.is_voter(**id) && view.is_fresh(**id, policy));
             match successors.min_by_key(|id| view.members[*id].behind) {
                 Some(successor) => Some(PlannedChange::TransferLeadership(*successor)),
                 // The leader steps down by itself once the change is committed.
@@ -80,12 +81,15 @@ pub(crate) fn next_change(view: &ClusterView, policy: &Autopilot) -> Option<Plan
 pub(crate) fn target_voters(view: &ClusterView, policy: &Autopilot) -> Option<BTreeSet<u64>> {
     let voters = view.voters();
     let mut ready = view.ready(policy);
-    let leaving: BTreeSet<u64> = voters.iter().copied().filter(|id| view.should_leave(*id, policy)).collect();
+    let leaving: BTreeSet<u64> =
+        voters.iter().copied().filter(|id| view.should_leave(*id, policy)).collect();
     if leaving.is_empty() {
         return maintain_voters(view, policy, &voters, &ready);
     }
     // First the members that replace one of the same name.
-    ready.sort_by_key(|id| (!leaving.iter().any(|old| view.members[old].name == view.members[id].name), *id));
+    ready.sort_by_key(|id| {
+        (!leaving.iter().any(|old| view.members[old].name == view.members[id].name), *id)
+    });
     let mut target: BTreeSet<u64> = voters.difference(&leaving).copied().collect();
     let mut ready = ready.into_iter();
     target.extend(ready.by_ref().take(leaving.len()));
@@ -108,7 +112,9 @@ fn maintain_voters(
     ready: &[u64],
 ) -> Option<BTreeSet<u64>> {
     let mut target = voters.clone();
-    let dead = voters.iter().find(|id| **id != view.leader && view.members[*id].silent >= policy.dead_after);
+    let dead = voters
+        .iter()
+        .find(|id| **id != view.leader && view.members[*id].silent >= policy.dead_after);
     let mut dropped = None;
     match (dead, ready) {
         _ if policy.allows_even_voters => target.extend(ready),
@@ -129,7 +135,8 @@ fn maintain_voters(
             target.extend(ready.iter().take(pairs * 2));
         }
     }
-    let staying: BTreeSet<u64> = view.fresh(policy).into_iter().filter(|id| Some(*id) != dropped).collect();
+    let staying: BTreeSet<u64> =
+        view.fresh(policy).into_iter().filter(|id| Some(*id) != dropped).collect();
     let safe = is_quorum(voters, &staying) && is_quorum(&target, &staying);
     (target != *voters && safe).then_some(target)
 }
@@ -138,8 +145,8 @@ fn maintain_voters(
 fn removable(view: &ClusterView, policy: &Autopilot) -> Option<u64> {
     let learners = view.members.iter().filter(|(_, seen)| !seen.voter);
     let mut removable = learners.filter(|(id, seen)| {
-        let has_left =
-            seen.kind == MemberKind::Leaving && (seen.silent >= policy.fresh || seen.leaving >= policy.drain);
+        let has_left = seen.kind == MemberKind::Leaving
+            && (seen.silent >= policy.fresh || seen.leaving >= policy.drain);
         has_left || view.successor(**id).is_some()
     });
     removable.next().map(|(id, _)| *id)
@@ -163,16 +170,27 @@ impl ClusterView {
     }
 
     fn fresh(&self, policy: &Autopilot) -> BTreeSet<u64> {
-        self.members.keys().copied().filter(|id| self.is_fresh(*id, policy) && !self.members[id].is_unheard).collect()
+        self.members
+            .keys()
+            .copied()
+            .filter(|id| self.is_fresh(*id, policy) && !self.members[id].is_unheard)
+            .collect()
     }
 
     /// Whether it is too soon after the election to tell if a voter is alive.
     pub(crate) fn is_uncertain(&self, policy: &Autopilot) -> bool {
-        self.members.values().any(|seen| seen.voter && seen.is_unheard && seen.silent < policy.fresh)
+        self.members
+            .values()
+            .any(|seen| seen.voter && seen.is_unheard && seen.silent < policy.fresh)
     }
 
     /// Whether the living members can commit a change from these voters to those.
-    pub(crate) fn can_commit(&self, from: &BTreeSet<u64>, to: &BTreeSet<u64>, policy: &Autopilot) -> bool {
+    pub(crate) fn can_commit(
+        &self,
+        from: &BTreeSet<u64>,
+        to: &BTreeSet<u64>,
+        policy: &Autopilot,
+    ) -> bool {
         let fresh = self.fresh(policy);
         is_quorum(from, &fresh) && is_quorum(to, &fresh)
     }
@@ -186,7 +204,8 @@ impl ClusterView {
 
     /// Masters that could vote and do not, the oldest first.
     pub(crate) fn ready(&self, policy: &Autopilot) -> Vec<u64> {
-        let learners = self.members.iter().filter(|(_, seen)| !seen.voter && seen.kind == MemberKind::Master);
+        let learners =
+            self.members.iter().filter(|(_, seen)| !seen.voter && seen.kind == MemberKind::Master);
         learners
             // Nobody has joined under a reserved id. Right after an election it seems to have answered all the same.
             .filter(|(_, seen)| !seen.name.is_empty())
@@ -197,7 +216,8 @@ impl ClusterView {
     }
 
     fn should_leave(&self, id: u64, policy: &Autopilot) -> bool {
-        let successor = self.successor(id).filter(|id| self.is_voter(*id) || self.ready(policy).contains(id));
+        let successor =
+            self.successor(id).filter(|id| self.is_voter(*id) || self.ready(policy).contains(id));
         self.members[&id].kind != MemberKind::Master || successor.is_some()
     }
 
@@ -233,7 +253,11 @@ mod tests {
                 name,
                 kind,
                 voter: !word.contains(['?', '!']),
-                silent: if word.contains('-') { Duration::from_secs(60) } else { Duration::from_millis(20) },
+                silent: if word.contains('-') {
+                    Duration::from_secs(60)
+                } else {
+                    Duration::from_millis(20)
+                },
                 behind: if word.contains('!') { 5000 } else { 0 },
                 is_unheard: word.contains('~'),
                 leaving: Duration::ZERO,
@@ -300,7 +324,11 @@ mod tests {
         check("the dead one is dropped with it", "1* 2- 3 4 5=l", voters(&[1, 3, 4]));
         check("demoted, with a learner", "1* 2=s 3 4?", voters(&[1, 3, 4]));
         check("two at once", "1* 2 3 4=l 5=l", voters(&[1, 2, 3]));
-        check("the leader transfers leadership first", "1*=l 2 3", Some(PlannedChange::TransferLeadership(2)));
+        check(
+            "the leader transfers leadership first",
+            "1*=l 2 3",
+            Some(PlannedChange::TransferLeadership(2)),
+        );
         check("the last voter stays", "1*=l", None);
         check("unless a learner can replace it", "1*=l 2?", voters(&[2]));
         check("too few live to commit it", "1* 2- 3- 4 5-=l", None);
@@ -359,9 +387,16 @@ mod tests {
                 None => return,
                 Some(PlannedChange::SetVoters(target)) => {
                     assert!(now.can_commit(&now.voters(), &target, policy), "{start}: {target:?}");
-                    assert!(target.len() == 2 || !target.len().is_multiple_of(2), "{start}: {target:?} is even");
-                    let staying = now.voters().into_iter().filter(|id| !now.should_leave(*id, policy));
-                    assert!(target.len() >= staying.count().min(2), "{start}: {target:?} leaves one copy");
+                    assert!(
+                        target.len() == 2 || !target.len().is_multiple_of(2),
+                        "{start}: {target:?} is even"
+                    );
+                    let staying =
+                        now.voters().into_iter().filter(|id| !now.should_leave(*id, policy));
+                    assert!(
+                        target.len() >= staying.count().min(2),
+                        "{start}: {target:?} leaves one copy"
+                    );
                     for (id, seen) in &mut now.members {
                         seen.voter = target.contains(id);
                     }

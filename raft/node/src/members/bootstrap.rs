@@ -18,7 +18,13 @@ pub(crate) async fn form_cluster(raft: Raft, members: BTreeMap<u64, Address>) {
     let id = *raft.node_id();
     let rank = members.keys().filter(|other| **other < id).count();
     let turn = TURN * u32::try_from(rank).unwrap_or(u32::MAX);
-    if rank > 0 && raft.wait(Some(turn)).metrics(|m| m.last_log_index.is_some(), "the log begins").await.is_ok() {
+    if rank > 0
+        && raft
+            .wait(Some(turn))
+            .metrics(|m| m.last_log_index.is_some(), "the log begins")
+            .await
+            .is_ok()
+    {
         return;
     }
     match raft.initialize(members).await {

@@ -19,20 +19,29 @@ pub(crate) enum KindChange {
 }
 
 /// Checks a request to make a member one of this kind.
-pub(crate) fn check(view: &ClusterView, policy: &Autopilot, id: u64, kind: MemberKind) -> KindChange {
+pub(crate) fn check(
+    view: &ClusterView,
+    policy: &Autopilot,
+    id: u64,
+    kind: MemberKind,
+) -> KindChange {
     let Some(seen) = view.members.get(&id) else { return KindChange::Unknown };
     let name = &seen.name;
     match (seen.kind, kind) {
         (MemberKind::Leaving, MemberKind::Leaving) => return KindChange::Already,
         (MemberKind::Leaving, _) => {
-            return KindChange::Refused(format!("{name} is leaving the cluster; add it again as a new member"));
+            return KindChange::Refused(format!(
+                "{name} is leaving the cluster; add it again as a new member"
+            ));
         }
         (MemberKind::Replica, MemberKind::Master | MemberKind::Standby) => {
             return KindChange::Refused(format!(
                 "{name} is a read replica, which never votes; remove it and add it as a master"
             ));
         }
-        (before, _) if before == kind && (kind != MemberKind::Master || seen.voter) => return KindChange::Already,
+        (before, _) if before == kind && (kind != MemberKind::Master || seen.voter) => {
+            return KindChange::Already;
+        }
         _ => {}
     }
     let mut changed = view.clone();
@@ -43,7 +52,9 @@ pub(crate) fn check(view: &ClusterView, policy: &Autopilot, id: u64, kind: Membe
     match kind {
         MemberKind::Master => KindChange::Set(match target {
             Some(target) if target.contains(&id) => None,
-            _ => Some(promotion_blocker(&changed, policy, id).unwrap_or_else(|| format!("{name} waits"))),
+            _ => Some(
+                promotion_blocker(&changed, policy, id).unwrap_or_else(|| format!("{name} waits")),
+            ),
         }),
         _ if !seen.voter => KindChange::Set(None),
         _ => match target {
@@ -68,7 +79,8 @@ fn refusal(view: &ClusterView, policy: &Autopilot, name: &str) -> String {
 
 /// What a master waits for before it can vote; `None` when it votes, or is not meant to.
 pub(crate) fn promotion_blocker(view: &ClusterView, policy: &Autopilot, id: u64) -> Option<String> {
-    let seen = view.members.get(&id).filter(|seen| !seen.voter && seen.kind == MemberKind::Master)?;
+    let seen =
+        view.members.get(&id).filter(|seen| !seen.voter && seen.kind == MemberKind::Master)?;
     let name = &seen.name;
     if !view.is_fresh(id, policy) {
         return Some(format!("{name} does not answer"));
@@ -94,8 +106,10 @@ mod tests {
         let mut view = ClusterView { leader: voters[0], ..ClusterView::default() };
         let mut add = |id: u64, voter: bool, silent: u64, kind: MemberKind| {
             let silent = Duration::from_secs(silent);
-            view.members
-                .insert(id, MemberView { name: format!("m{id}"), kind, voter, silent, ..MemberView::default() });
+            view.members.insert(
+                id,
+                MemberView { name: format!("m{id}"), kind, voter, silent, ..MemberView::default() },
+            );
         };
         voters.iter().for_each(|id| add(*id, true, 0, MemberKind::Master));
         dead.iter().for_each(|id| add(*id, true, 60, MemberKind::Master));
@@ -119,7 +133,12 @@ mod tests {
         let three = view(&[1, 2, 3], &[], &[(4, MemberKind::Master), (5, MemberKind::Replica)]);
         check(&three, 9, MemberKind::Leaving, "unknown");
         check(&three, 2, MemberKind::Master, "already");
-        check(&three, 4, MemberKind::Master, "until another master joins: the number of voters (3) stays odd");
+        check(
+            &three,
+            4,
+            MemberKind::Master,
+            "until another master joins: the number of voters (3) stays odd",
+        );
         check(&three, 5, MemberKind::Master, "a read replica, which never votes");
         check(&three, 5, MemberKind::Leaving, "done");
         check(&three, 3, MemberKind::Leaving, "done");

@@ -31,7 +31,11 @@ impl MembershipChanges {
     }
 
     /// Makes a change if the membership is still the one of the log entry `at`, and waits until it is committed.
-    pub(crate) async fn apply(&self, change: ChangeMembers<u64, Address>, at: Option<LogId>) -> Result<(), NotNow> {
+    pub(crate) async fn apply(
+        &self,
+        change: ChangeMembers<u64, Address>,
+        at: Option<LogId>,
+    ) -> Result<(), NotNow> {
         let _one_at_a_time = self.one_at_a_time.lock().await;
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: at };
         let changing = self.raft.change_membership_if(change, true, [unchanged]);
@@ -43,20 +47,35 @@ impl MembershipChanges {
     }
 
     /// Sets what the membership says of one member.
-    pub(crate) async fn set_member(&self, id: u64, address: Address, at: Option<LogId>) -> Result<(), NotNow> {
+    pub(crate) async fn set_member(
+        &self,
+        id: u64,
+        address: Address,
+        at: Option<LogId>,
+    ) -> Result<(), NotNow> {
         let result = self.apply(ChangeMembers::SetNodes(BTreeMap::from([(id, address)])), at).await;
         self.kind_changed.notify_one();
         result
     }
 
     /// Makes a change that autopilot has planned.
-    pub(crate) async fn apply_planned(&self, change: PlannedChange, at: Option<LogId>) -> Result<(), NotNow> {
+    pub(crate) async fn apply_planned(
+        &self,
+        change: PlannedChange,
+        at: Option<LogId>,
+    ) -> Result<(), NotNow> {
         tracing::info!(?change, "autopilot changes the membership");
         match change {
             // Adding no voter leaves the joint configuration.
-            PlannedChange::LeaveJoint => self.apply(ChangeMembers::AddVoterIds(BTreeSet::new()), at).await,
-            PlannedChange::SetVoters(voters) => self.apply(ChangeMembers::ReplaceAllVoters(voters), at).await,
-            PlannedChange::Remove(id) => self.apply(ChangeMembers::RemoveNodes(BTreeSet::from([id])), at).await,
+            PlannedChange::LeaveJoint => {
+                self.apply(ChangeMembers::AddVoterIds(BTreeSet::new()), at).await
+            }
+            PlannedChange::SetVoters(voters) => {
+                self.apply(ChangeMembers::ReplaceAllVoters(voters), at).await
+            }
+            PlannedChange::Remove(id) => {
+                self.apply(ChangeMembers::RemoveNodes(BTreeSet::from([id])), at).await
+            }
             PlannedChange::TransferLeadership(to) => {
                 let sent = self.raft.trigger().transfer_leader(to).await;
                 sent.map_err(|e| NotNow(e.to_string()))

@@ -33,7 +33,11 @@ pub(crate) mod restore;
 pub(crate) mod step_down_permit;
 
 /// Makes the client for requests about the membership. `store` is this member itself, through which new ids are minted.
-pub(crate) fn admin(context: &Context, removed_ids: RemovedIds, store: Weak<dyn Store>) -> AdminClient {
+pub(crate) fn admin(
+    context: &Context,
+    removed_ids: RemovedIds,
+    store: Weak<dyn Store>,
+) -> AdminClient {
     let Context { config, raft, peers, leader, status, .. } = context.clone();
     let handler = AdminHandler {
         raft: raft.clone(),
@@ -48,7 +52,11 @@ pub(crate) fn admin(context: &Context, removed_ids: RemovedIds, store: Weak<dyn 
 }
 
 /// Starts autopilot, and tells the leader of new addresses; and forms the cluster when `first_members` are given.
-pub(crate) fn start(context: &Context, admin: &AdminClient, first_members: Option<BTreeMap<u64, Address>>) {
+pub(crate) fn start(
+    context: &Context,
+    admin: &AdminClient,
+    first_members: Option<BTreeMap<u64, Address>>,
+) {
     let Context { config, raft, peers, status, .. } = context.clone();
     let (changes, observer) = (admin.handler.changes.clone(), admin.handler.observer.clone());
     tokio::spawn(autopilot::run(changes, observer, status.clone(), config.autopilot));

@@ -35,7 +35,8 @@ struct ObserverMemory {
 
 impl ClusterObserver {
     pub(crate) fn new(raft: Raft) -> Self {
-        let memory = ObserverMemory { term: 0, leading_since: Instant::now(), leaving: BTreeMap::new() };
+        let memory =
+            ObserverMemory { term: 0, leading_since: Instant::now(), leaving: BTreeMap::new() };
         Self { raft, memory: Mutex::new(memory) }
     }
 
@@ -47,8 +48,11 @@ impl ClusterObserver {
         }
         let mut memory = self.memory.lock();
         if memory.term != metrics.current_term {
-            *memory =
-                ObserverMemory { term: metrics.current_term, leading_since: Instant::now(), leaving: BTreeMap::new() };
+            *memory = ObserverMemory {
+                term: metrics.current_term,
+                leading_since: Instant::now(),
+                leaving: BTreeMap::new(),
+            };
         }
         let stored = metrics.membership_config.clone();
         let membership = stored.membership();
@@ -60,7 +64,9 @@ impl ClusterObserver {
         };
         for (id, address) in membership.nodes() {
             let leaving = match address.kind {
-                MemberKind::Leaving => memory.leaving.entry(*id).or_insert_with(Instant::now).elapsed(),
+                MemberKind::Leaving => {
+                    memory.leaving.entry(*id).or_insert_with(Instant::now).elapsed()
+                }
                 _ => Duration::ZERO,
             };
             let seen = MemberView {

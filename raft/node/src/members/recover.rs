@@ -76,7 +76,11 @@ pub async fn inspect(folder: &Path, keyring: Arc<dyn Keyring>) -> io::Result<Sur
 ///
 /// # Errors
 /// When the folder is in use, empty or damaged, or the disk refuses.
-pub async fn recover(folder: &Path, keyring: Arc<dyn Keyring>, cluster_id: &str) -> io::Result<Survivor> {
+pub async fn recover(
+    folder: &Path,
+    keyring: Arc<dyn Keyring>,
+    cluster_id: &str,
+) -> io::Result<Survivor> {
     let stopped = open(folder, keyring).await?;
     let survivor = survivor(&stopped)?;
     let StoppedMember { identity, log, last, applied, members, .. } = stopped;
@@ -89,15 +93,19 @@ pub async fn recover(folder: &Path, keyring: Arc<dyn Keyring>, cluster_id: &str)
     Identity { cluster: cluster_id.to_owned(), ..identity }.write(folder)?;
     let mut address = members.get(&id).cloned().unwrap_or_default();
     address.kind = MemberKind::Master;
-    let alone =
-        Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, address)])).map_err(io::Error::other)?;
+    let alone = Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, address)]))
+        .map_err(io::Error::other)?;
     let term = log.vote().map_or(0, |vote| vote.leader_id.term).max(last.leader_id.term) + 1;
     let ids = ProposalIds { boot: RandomSource.id(), first: 1, low_water: 0 };
-    let bump =
-        payload::join([&proposal::encode(ids, &[Command::BumpRevision { by: REVISION_BUMP }])].into_iter(), false);
+    let bump = payload::join(
+        [&proposal::encode(ids, &[Command::BumpRevision { by: REVISION_BUMP }])].into_iter(),
+        false,
+    );
     let entries = [Payload::Membership(alone), Payload::Normal(Commands(bump))];
     let entries = entries.into_iter().zip(last.index + 1..);
-    let entries = entries.map(|(payload, index)| Entry { log_id: log_id(term, id, index), payload }).collect();
+    let entries = entries
+        .map(|(payload, index)| Entry { log_id: log_id(term, id, index), payload })
+        .collect();
     log.save_vote(Vote { leader_id: LeaderId { term, node_id: id }, committed: false }).await?;
     let (done, written) = oneshot::channel();
     log.append(entries, move |result| drop(done.send(result)));
@@ -117,7 +125,8 @@ async fn open(folder: &Path, keyring: Arc<dyn Keyring>) -> io::Result<StoppedMem
             return Err(no_data());
         }
         let lock = raft_log::DataFolder::lock(&folder)?;
-        let identity = Identity::read(&folder)?.filter(|known| known.member != 0).ok_or_else(no_data)?;
+        let identity =
+            Identity::read(&folder)?.filter(|known| known.member != 0).ok_or_else(no_data)?;
         let log = LogDisk::open(&folder.join("log"), || {})?;
         let (_store, state, applied) = StateStore::open(&folder.join("state"), keyring)?;
         let position = decode_applied(&applied)?;
@@ -140,7 +149,11 @@ async fn open(folder: &Path, keyring: Arc<dyn Keyring>) -> io::Result<StoppedMem
 }
 
 /// The last membership in the log, from an index on.
-pub(crate) fn latest_membership(log: &LogDisk, from: u64, last: u64) -> io::Result<Option<Membership>> {
+pub(crate) fn latest_membership(
+    log: &LogDisk,
+    from: u64,
+    last: u64,
+) -> io::Result<Option<Membership>> {
     let mut latest = None;
     let mut next = from;
     while next <= last {
@@ -164,8 +177,14 @@ fn survivor(stopped: &StoppedMember) -> io::Result<Survivor> {
     };
     Ok(Survivor {
         cluster_id: stopped.identity.cluster.clone(),
-        member: member(id).ok_or_else(|| io::Error::other(format!("member {id} is no longer in the cluster")))?,
-        others: stopped.members.keys().filter(|other| **other != id).filter_map(|id| member(*id)).collect(),
+        member: member(id)
+            .ok_or_else(|| io::Error::other(format!("member {id} is no longer in the cluster")))?,
+        others: stopped
+            .members
+            .keys()
+            .filter(|other| **other != id)
+            .filter_map(|id| member(*id))
+            .collect(),
         last_term: stopped.last.leader_id.term,
         last_index: stopped.last.index + 1,
         committed_index: stopped.log.committed().max(stopped.applied).map_or(0, |id| id.index + 1),

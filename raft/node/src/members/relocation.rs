@@ -21,10 +21,15 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// Reports the addresses that this member was started with, when the membership has others. Ends once a leader has
 /// answered.
-pub(crate) async fn announce(admin: AdminClient, started: Member, mut status: watch::Receiver<StoreStatus>) {
+pub(crate) async fn announce(
+    admin: AdminClient,
+    started: Member,
+    mut status: watch::Receiver<StoreStatus>,
+) {
     loop {
-        let is_ready =
-            |now: &StoreStatus| now.ready && now.leader.is_some() && now.members.iter().any(|m| m.id == now.id);
+        let is_ready = |now: &StoreStatus| {
+            now.ready && now.leader.is_some() && now.members.iter().any(|m| m.id == now.id)
+        };
         let Ok(now) = status.wait_for(is_ready).await.map(|now| now.clone()) else { return };
         let listed = now.members.iter().find(|member| member.id == now.id);
         if listed.is_none_or(|listed| addresses(listed) == addresses(&started)) {

@@ -11,10 +11,14 @@ use crate::members::admin::{AdminClient, AdminError};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RejoinRefusal {
     /// The member was removed, or another machine has taken its name. A token lets it join with the same certificate.
-    #[error("{0} was removed from the cluster, or replaced: start it with --join and a token of `trireme cluster add`")]
+    #[error(
+        "{0} was removed from the cluster, or replaced: start it with --join and a token of `trireme cluster add`"
+    )]
     Removed(String),
     /// An administrator has revoked the certificate.
-    #[error("the certificate of {0} is revoked: issue another, or remove peer.crt and join with a token")]
+    #[error(
+        "the certificate of {0} is revoked: issue another, or remove peer.crt and join with a token"
+    )]
     Revoked(String),
 }
 
@@ -31,9 +35,13 @@ impl AdminClient {
 
     async fn revoke_member(&self, id: u64, deadline: Instant) -> Result<(), AdminError> {
         let members = self.status(deadline).await?.members;
-        let named = members.iter().map(|known| &known.member).find(|known| known.id == id && !known.name.is_empty());
+        let named = members
+            .iter()
+            .map(|known| &known.member)
+            .find(|known| known.id == id && !known.name.is_empty());
         let Some(member) = named else { return Ok(()) };
-        let earlier = self.metadata(deadline).await?.revocation(RevocationKind::RemovedMember, &member.name);
+        let earlier =
+            self.metadata(deadline).await?.revocation(RevocationKind::RemovedMember, &member.name);
         if earlier.is_some_and(|earlier| earlier.member_id >= id) {
             return Ok(());
         }
@@ -53,17 +61,30 @@ impl AdminClient {
     ) -> Result<Option<RejoinRefusal>, AdminError> {
         // The members first: the revocation of one that is leaving or gone is then in the state that is read.
         let members = self.status(deadline).await?.members;
-        let members = || members.iter().map(|known| &known.member).filter(|known| known.kind != MemberKind::Leaving);
+        let members = || {
+            members
+                .iter()
+                .map(|known| &known.member)
+                .filter(|known| known.kind != MemberKind::Leaving)
+        };
         let name = &certificate.user;
-        let removal = self.metadata(deadline).await?.revocation(RevocationKind::RemovedMember, name);
+        let removal =
+            self.metadata(deadline).await?.revocation(RevocationKind::RemovedMember, name);
         // `etcdctl member add` reserves an id for an address, which is an administrator's consent as a token is.
-        let is_expected = members().any(|known| known.name.is_empty() && known.peer_address == peer_address);
-        let stays = |removal: &Revocation| members().any(|known| known.name == *name && known.id >= removal.member_id);
+        let is_expected =
+            members().any(|known| known.name.is_empty() && known.peer_address == peer_address);
+        let stays = |removal: &Revocation| {
+            members().any(|known| known.name == *name && known.id >= removal.member_id)
+        };
         let is_removed = !is_expected && removal.is_some_and(|removal| !stays(&removal));
         Ok(match self.peers.headers.revocations.find(certificate).map(|found| found.kind) {
-            Some(RevocationKind::Serial | RevocationKind::User) => Some(RejoinRefusal::Revoked(name.clone())),
+            Some(RevocationKind::Serial | RevocationKind::User) => {
+                Some(RejoinRefusal::Revoked(name.clone()))
+            }
             Some(RevocationKind::ReplacedMember) => Some(RejoinRefusal::Removed(name.clone())),
-            Some(RevocationKind::RemovedMember) | None => is_removed.then(|| RejoinRefusal::Removed(name.clone())),
+            Some(RevocationKind::RemovedMember) | None => {
+                is_removed.then(|| RejoinRefusal::Removed(name.clone()))
+            }
         })
     }
 
@@ -71,6 +92,9 @@ impl AdminClient {
     async fn metadata(&self, deadline: Instant) -> Result<ClusterMetadata, AdminError> {
         let store = self.store.upgrade().ok_or(AdminError::Stopping)?;
         let state = store.read(ReadLevel::Linearizable, deadline.into_std()).await;
-        Ok(state.map_err(|e| AdminError::DeadlineExceeded(e.to_string()))?.cluster_metadata().clone())
+        Ok(state
+            .map_err(|e| AdminError::DeadlineExceeded(e.to_string()))?
+            .cluster_metadata()
+            .clone())
     }
 }

@@ -10,8 +10,8 @@ use raft_state::event::CHANGE_OVERHEAD_BYTES;
 use raft_state::object_history::HistoryDelta;
 use raft_state::store::Member;
 use raft_state::{
-    ClusterMetadataChange, Entry, Keyring, Lease, Lineage, LineageRecord, MetadataRecord, Payload, RevisionKey,
-    Revocation, Scalars, StateDelta, VersionRecord,
+    ClusterMetadataChange, Entry, Keyring, Lease, Lineage, LineageRecord, MetadataRecord, Payload,
+    RevisionKey, Revocation, Scalars, StateDelta, VersionRecord,
 };
 
 use crate::state::applied::encode_applied;
@@ -106,7 +106,9 @@ pub fn restore_with_history(
     let identity = Identity { cluster: String::new(), member: 0, birth };
     let written = write(&partial, membership, keyring, restored, hash, history)
         .and_then(|()| identity.write(&partial).map_err(|error| disk(error.into())))
-        .and_then(|()| fs::rename(&partial, folder).and_then(|()| sync_parent(folder)).map_err(disk));
+        .and_then(|()| {
+            fs::rename(&partial, folder).and_then(|()| sync_parent(folder)).map_err(disk)
+        });
     if written.is_err() {
         // An error: the next restore removes what is left.
         let _ = fs::remove_dir_all(&partial);
@@ -117,7 +119,8 @@ pub fn restore_with_history(
 /// The birth of all data folders of this restore, see `docs/internals/admission.md`: their members know each other by it, and not
 /// one whose folder was emptied since.
 fn birth(hash: u128, members: &[Member]) -> u64 {
-    let ids = members.iter().fold(hash, |mixed, member| mixed.rotate_left(7) ^ u128::from(member.id));
+    let ids =
+        members.iter().fold(hash, |mixed, member| mixed.rotate_left(7) ^ u128::from(member.id));
     let halves = (ids ^ (ids >> 64)) & u128::from(u64::MAX);
     u64::try_from(halves).expect("64 bits").max(1)
 }
@@ -140,7 +143,8 @@ fn write(
     hash: u128,
     history: impl FnOnce(WriteHistory<'_>) -> io::Result<()>,
 ) -> Result<(), RestoreError> {
-    let disk = |error: raft_log::Error| RestoreError::Disk { path: root.to_owned(), source: error.into() };
+    let disk =
+        |error: raft_log::Error| RestoreError::Disk { path: root.to_owned(), source: error.into() };
     let first = log_id(0, 0, 0);
     // New members get higher ids.
     let last_id = membership.nodes().map(|(id, _)| *id).max().map(ClusterMetadataChange::LastId);
@@ -150,7 +154,9 @@ fn write(
     let mut batch = StateDelta { scalars, ..StateDelta::default() };
     let mut bytes = 0;
     for (at, record) in &restored.versions {
-        bytes += CHANGE_OVERHEAD_BYTES + record.key.len() + record.payload.as_ref().map_or(0, Payload::len);
+        bytes += CHANGE_OVERHEAD_BYTES
+            + record.key.len()
+            + record.payload.as_ref().map_or(0, Payload::len);
         batch.records.push((*at, record.clone()));
         if bytes >= BATCH_BYTES {
             storage.write(&batch, &applied).map_err(disk)?;
@@ -159,10 +165,13 @@ fn write(
         }
     }
     storage.write(&batch, &applied).map_err(disk)?;
-    history(&|history| Ok(storage.write(&StateDelta { history, scalars, ..StateDelta::default() }, &applied)?))
-        .map_err(|source| RestoreError::Disk { path: root.to_owned(), source })?;
+    history(&|history| {
+        Ok(storage.write(&StateDelta { history, scalars, ..StateDelta::default() }, &applied)?)
+    })
+    .map_err(|source| RestoreError::Disk { path: root.to_owned(), source })?;
     let leases = restored.leases.iter().map(|(id, lease)| (*id, Some(*lease))).collect();
-    let parent = restored.parent.clone().map(|lineage| LineageRecord { lineage, drawn_by: None }.change());
+    let parent =
+        restored.parent.clone().map(|lineage| LineageRecord { lineage, drawn_by: None }.change());
     let revocations = restored.revocations.iter().map(Revocation::change);
     let cluster_metadata = last_id.into_iter().chain(parent).chain(revocations).collect();
     storage
@@ -180,7 +189,9 @@ fn hash(keyring: &dyn Keyring, restored: &RestoredState) -> Result<u128, Restore
     for (at, record) in restored.versions.iter().rev() {
         let is_last = seen.insert(&record.key);
         if record.payload.is_some() {
-            let unsealable = || RestoreError::Unsealable { key: String::from_utf8_lossy(&record.key).into_owned() };
+            let unsealable = || RestoreError::Unsealable {
+                key: String::from_utf8_lossy(&record.key).into_owned(),
+            };
             let entry = Entry::from_record(*at, record, keyring).ok_or_else(unsealable)?;
             hash = hash.wrapping_add(if is_last { entry.digest } else { 0 });
         }

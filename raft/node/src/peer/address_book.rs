@@ -84,7 +84,11 @@ impl AddressBook {
     /// The address to connect to. `hint` is for a member that the membership does not have yet.
     pub(crate) fn address(&self, member: u64, hint: &str) -> String {
         let known = self.members.lock();
-        known.get(&member).and_then(KnownMember::address).cloned().unwrap_or_else(|| hint.to_owned())
+        known
+            .get(&member)
+            .and_then(KnownMember::address)
+            .cloned()
+            .unwrap_or_else(|| hint.to_owned())
     }
 
     /// Takes in a reported address of a member.
@@ -114,7 +118,9 @@ impl AddressBook {
     pub(crate) fn candidates(&self, member: u64) -> Vec<String> {
         let known = self.members.lock();
         let is_others = |address: &String| {
-            known.iter().any(|(id, other)| *id != member && other.is_reached && other.address() == Some(address))
+            known.iter().any(|(id, other)| {
+                *id != member && other.is_reached && other.address() == Some(address)
+            })
         };
         let mut candidates = Vec::new();
         if let Some(entry) = known.get(&member) {
@@ -124,7 +130,9 @@ impl AddressBook {
         }
         candidates.extend(self.configured.iter().filter(|address| !is_others(address)).cloned());
         let mut seen = std::collections::BTreeSet::new();
-        candidates.retain(|address| !address.is_empty() && *address != self.own && seen.insert(address.clone()));
+        candidates.retain(|address| {
+            !address.is_empty() && *address != self.own && seen.insert(address.clone())
+        });
         candidates
     }
 
@@ -162,10 +170,15 @@ impl AddressBook {
     /// Those of these members that are not connected.
     pub(crate) fn unreached(&self, members: impl IntoIterator<Item = u64>) -> Vec<UnreachedMember> {
         let known = self.members.lock();
-        let unreached =
-            members.into_iter().filter_map(|id| Some((id, known.get(&id).filter(|entry| !entry.is_reached)?)));
+        let unreached = members
+            .into_iter()
+            .filter_map(|id| Some((id, known.get(&id).filter(|entry| !entry.is_reached)?)));
         unreached
-            .map(|(id, entry)| UnreachedMember { id, name: entry.name.clone(), failures: entry.failures.clone() })
+            .map(|(id, entry)| UnreachedMember {
+                id,
+                name: entry.name.clone(),
+                failures: entry.failures.clone(),
+            })
             .collect()
     }
 }
@@ -193,7 +206,11 @@ mod tests {
             peer_address: at.to_owned(),
             ..Member::default()
         };
-        book.set_membership(&[member(1, "m1", "a:0"), member(2, "m2", "b:1"), member(3, "m3", "c:1")]);
+        book.set_membership(&[
+            member(1, "m1", "a:0"),
+            member(2, "m2", "b:1"),
+            member(3, "m3", "c:1"),
+        ]);
         book
     }
 
@@ -228,7 +245,10 @@ mod tests {
         book.set_reached(2, Ok(()));
         let failures = vec![("c:1".to_owned(), "Connection refused".to_owned())];
         book.set_reached(3, Err(failures.clone()));
-        assert_eq!(book.unreached([2, 3]), [UnreachedMember { id: 3, name: "m3".to_owned(), failures }]);
+        assert_eq!(
+            book.unreached([2, 3]),
+            [UnreachedMember { id: 3, name: "m3".to_owned(), failures }]
+        );
         assert_eq!(book.reached(), [(2, "b:1".to_owned())]);
     }
 
@@ -240,7 +260,11 @@ mod tests {
             ("fd00::7", "[fd00::1]:2380", Some("[fd00::7]:2380")),
             ("10.0.0.7", "", None),
         ] {
-            assert_eq!(address_from(ip.parse().expect("an address"), said).as_deref(), expected, "{ip} {said}");
+            assert_eq!(
+                address_from(ip.parse().expect("an address"), said).as_deref(),
+                expected,
+                "{ip} {said}"
+            );
         }
     }
 }

@@ -108,7 +108,8 @@ impl Peers {
     pub(crate) fn client(&self, peer: u64, hint: &str, lane: Lane) -> io::Result<Client> {
         let address = self.addresses.address(peer, hint);
         let mut channels = self.channels.lock();
-        let channels = channels.as_mut().ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected))?;
+        let channels =
+            channels.as_mut().ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected))?;
         // Channels reconnect by themselves, but only with the certificate that they were made with.
         if self.tls.lock().has_changed().unwrap_or(false) {
             self.tls.lock().mark_unchanged();
@@ -125,7 +126,10 @@ impl Peers {
     }
 
     /// Follows the addresses in the membership, for as long as this member runs.
-    pub(crate) async fn follow_membership(self: Arc<Self>, mut status: watch::Receiver<StoreStatus>) {
+    pub(crate) async fn follow_membership(
+        self: Arc<Self>,
+        mut status: watch::Receiver<StoreStatus>,
+    ) {
         let mut known = Vec::new();
         loop {
             match status.wait_for(|status| status.members != known).await {
@@ -151,8 +155,10 @@ impl Peers {
     pub(crate) fn unreached(&self) -> Vec<u64> {
         let is_down = |channel: &PeerChannel| matches!(channel, PeerChannel::Tls(channel) if channel.is_down());
         let channels = self.channels.lock();
-        let down =
-            channels.iter().flatten().filter(|((_, lane), (_, channel))| *lane != Lane::Bulk && is_down(channel));
+        let down = channels
+            .iter()
+            .flatten()
+            .filter(|((_, lane), (_, channel))| *lane != Lane::Bulk && is_down(channel));
         let mut members: Vec<u64> = down.map(|((peer, _), _)| *peer).collect();
         members.dedup();
         members
@@ -178,10 +184,15 @@ impl Peers {
         disconnected: Option<Arc<Notify>>,
     ) -> io::Result<PeerChannel> {
         if let Some(environment) = &self.environment {
-            return Ok(PeerChannel::Environment(environment.clone(), address.to_owned(), lane as usize));
+            return Ok(PeerChannel::Environment(
+                environment.clone(),
+                address.to_owned(),
+                lane as usize,
+            ));
         }
         let config = tls::Connector::new(&self.tls.lock().borrow()).map_err(io::Error::other)?;
-        let (ends, faults, address) = (self.ends(peer, lane), self.faults.clone(), address.to_owned());
+        let (ends, faults, address) =
+            (self.ends(peer, lane), self.faults.clone(), address.to_owned());
         let timeouts = self.timeouts.clone();
         let resolver = self.resolver.clone();
         let revocations = self.headers.revocations.clone();
@@ -205,7 +216,12 @@ impl Peers {
     }
 
     fn uses_unix_sockets(&self) -> bool {
-        self.tls.lock().borrow().external.as_ref().is_some_and(|transport| transport.uses_unix_sockets())
+        self.tls
+            .lock()
+            .borrow()
+            .external
+            .as_ref()
+            .is_some_and(|transport| transport.uses_unix_sockets())
     }
 
     fn ends(&self, peer: u64, lane: Lane) -> Ends {
@@ -215,19 +231,27 @@ impl Peers {
     /// A peer says that it has stored this leader's log up to an index.
     pub(crate) fn set_stored(&self, peer: u64, leader: LeaderId, upto: Option<u64>) {
         let stored = (leader, upto);
-        self.replicated.lock().entry(peer).and_modify(|known| *known = stored.max(*known)).or_insert(stored);
+        self.replicated
+            .lock()
+            .entry(peer)
+            .and_modify(|known| *known = stored.max(*known))
+            .or_insert(stored);
     }
 
     /// Whether a peer that reports a conflict at this index has lost entries that it had stored.
     pub(crate) fn has_lost_entries(&self, peer: u64, leader: LeaderId, conflict: u64) -> bool {
-        self.replicated.lock().get(&peer).is_some_and(|(of, upto)| *of == leader && Some(conflict) <= *upto)
+        self.replicated
+            .lock()
+            .get(&peer)
+            .is_some_and(|(of, upto)| *of == leader && Some(conflict) <= *upto)
     }
 
     /// Logs that a peer refuses this member or must be left alone: once, and again now and then.
     pub(crate) fn log_refusal(&self, peer: u64, what: &str) {
         let mut refusals = self.refusals.lock();
-        let is_logged =
-            refusals.get(&peer).is_some_and(|(last, at)| last == what && at.elapsed() < REPEAT_REFUSAL_AFTER);
+        let is_logged = refusals
+            .get(&peer)
+            .is_some_and(|(last, at)| last == what && at.elapsed() < REPEAT_REFUSAL_AFTER);
         if !is_logged {
             tracing::error!(peer, "{what}");
             refusals.insert(peer, (what.to_owned(), Instant::now()));
@@ -241,15 +265,23 @@ impl Peers {
             return environment.is_refused(address).await;
         }
         if self.uses_unix_sockets() {
-            return UnixStream::connect(address).await.is_err_and(|e| e.kind() == io::ErrorKind::ConnectionRefused);
+            return UnixStream::connect(address)
+                .await
+                .is_err_and(|e| e.kind() == io::ErrorKind::ConnectionRefused);
         }
         let Ok(addresses) = self.resolver.resolve(address).await else { return false };
-        let connect =
-            Link::connect(&addresses, self.ends(peer, Lane::Control), self.faults.clone(), self.timeouts.clone());
+        let connect = Link::connect(
+            &addresses,
+            self.ends(peer, Lane::Control),
+            self.faults.clone(),
+            self.timeouts.clone(),
+        );
         connect.await.is_err_and(|e| e.kind() == io::ErrorKind::ConnectionRefused)
     }
 }
 
 fn client_of(channel: PeerChannel) -> Client {
-    PeerClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
+    PeerClient::new(channel)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }

@@ -6,19 +6,24 @@ use std::time::Duration;
 use api_proto::peer as pb;
 use openraft::StoredMembership as Stored;
 use openraft::raft::{
-    AppendEntriesRequest, AppendError, ConflictHint, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, ConflictHint, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use raft_admission::{Ballot, Position};
 use raft_state::store::{LeaseTime, MemberKind, RefusalReason, WriteRefusal};
 use tonic::Status;
 
 use crate::types::{
-    Address, Commands, Entry, LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership, TypeConfig, Vote,
-    log_id,
+    Address, Commands, Entry, LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership,
+    TypeConfig, Vote, log_id,
 };
 
 pub(crate) fn refusal_to_pb(refusal: &WriteRefusal, is_leader_full: bool) -> pb::Refusing {
-    pb::Refusing { why: refusal.message.clone(), diverged: refusal.reason == RefusalReason::Diverged, is_leader_full }
+    pb::Refusing {
+        why: refusal.message.clone(),
+        diverged: refusal.reason == RefusalReason::Diverged,
+        is_leader_full,
+    }
 }
 
 pub(crate) fn refusal_from_pb(refusal: &pb::Refusing) -> WriteRefusal {
@@ -51,7 +56,11 @@ pub(crate) fn position_from_pb(entries: u64, leader: Option<pb::Ballot>) -> Posi
 }
 
 pub(crate) fn vote_to_pb(vote: &Vote) -> pb::Ballot {
-    pb::Ballot { term: vote.leader_id.term, candidate: vote.leader_id.node_id, granted_by_quorum: vote.committed }
+    pb::Ballot {
+        term: vote.leader_id.term,
+        candidate: vote.leader_id.node_id,
+        granted_by_quorum: vote.committed,
+    }
 }
 
 pub(crate) fn vote_from_pb(ballot: Option<&pb::Ballot>) -> Result<Vote, Status> {
@@ -116,19 +125,24 @@ pub(crate) fn membership_to_pb(membership: &Membership) -> pb::Membership {
 }
 
 pub(crate) fn membership_from_pb(membership: &pb::Membership) -> Result<Membership, Status> {
-    let voters: Vec<BTreeSet<u64>> = membership.voters.iter().map(|set| set.ids.iter().copied().collect()).collect();
-    let members: BTreeMap<u64, Address> = membership.members.iter().map(|m| (m.id, address_from_pb(m))).collect();
+    let voters: Vec<BTreeSet<u64>> =
+        membership.voters.iter().map(|set| set.ids.iter().copied().collect()).collect();
+    let members: BTreeMap<u64, Address> =
+        membership.members.iter().map(|m| (m.id, address_from_pb(m))).collect();
     if voters.is_empty() && members.is_empty() {
         return Ok(Membership::default());
     }
-    Membership::new(voters, members).map_err(|e| Status::invalid_argument(format!("invalid membership: {e}")))
+    Membership::new(voters, members)
+        .map_err(|e| Status::invalid_argument(format!("invalid membership: {e}")))
 }
 
 pub(crate) fn entry_to_pb(entry: &Entry) -> pb::Entry {
     let payload = match &entry.payload {
         Payload::Blank => None,
         Payload::Normal(commands) => Some(pb::entry::Payload::Commands(commands.0.clone())),
-        Payload::Membership(membership) => Some(pb::entry::Payload::Membership(membership_to_pb(membership))),
+        Payload::Membership(membership) => {
+            Some(pb::entry::Payload::Membership(membership_to_pb(membership)))
+        }
     };
     pb::Entry { id: Some(log_id_to_pb(&entry.log_id)), payload }
 }
@@ -138,7 +152,9 @@ pub(crate) fn entry_from_pb(entry: pb::Entry) -> Result<Entry, Status> {
     let payload = match entry.payload {
         None => Payload::Blank,
         Some(pb::entry::Payload::Commands(bytes)) => Payload::Normal(Commands(bytes)),
-        Some(pb::entry::Payload::Membership(membership)) => Payload::Membership(membership_from_pb(&membership)?),
+        Some(pb::entry::Payload::Membership(membership)) => {
+            Payload::Membership(membership_from_pb(&membership)?)
+        }
     };
     Ok(Entry { log_id: log_id_from_pb(&id), payload })
 }
@@ -157,7 +173,9 @@ pub(crate) fn append_request_to_pb(
     }
 }
 
-pub(crate) fn append_request_from_pb(request: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+pub(crate) fn append_request_from_pb(
+    request: pb::AppendRequest,
+) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
     Ok(AppendEntriesRequest {
         vote: vote_from_pb(request.leader.as_ref())?,
         prev_log_id: request.previous.as_ref().map(log_id_from_pb),
@@ -172,9 +190,12 @@ pub(crate) fn append_result_to_pb(result: AppendResult) -> pb::AppendResponse {
     use pb::append_response::Result as R;
     let mut response = pb::AppendResponse::default();
     response.result = Some(match result {
-        Ok(upto) => R::Stored(pb::Stored { upto: upto.as_ref().map(log_id_to_pb), ..pb::Stored::default() }),
+        Ok(upto) => {
+            R::Stored(pb::Stored { upto: upto.as_ref().map(log_id_to_pb), ..pb::Stored::default() })
+        }
         Err(AppendError::Conflict { log_id, hint }) => {
-            response.conflict_hint = hint.iter().flat_map(|hint| &hint.log_ids).map(log_id_to_pb).collect();
+            response.conflict_hint =
+                hint.iter().flat_map(|hint| &hint.log_ids).map(log_id_to_pb).collect();
             R::Conflict(log_id_to_pb(&log_id))
         }
         Err(AppendError::HigherVote(vote)) => R::Higher(vote_to_pb(&vote)),
@@ -198,10 +219,16 @@ pub(crate) fn append_result_from_pb(response: pb::AppendResponse) -> Result<Appe
 /// The report in an answer to a heartbeat. Releases up to 0.2 say only whether their disk is writing.
 pub(crate) fn report_from_pb(response: &pb::AppendResponse) -> pb::FollowerReport {
     let is_writing = matches!(response.result, Some(pb::append_response::Result::Stored(it)) if it.received.is_some());
-    response.report.clone().unwrap_or(pb::FollowerReport { writing_us: is_writing.then_some(0), ..Default::default() })
+    response
+        .report
+        .clone()
+        .unwrap_or(pb::FollowerReport { writing_us: is_writing.then_some(0), ..Default::default() })
 }
 
-pub(crate) fn vote_request_to_pb(request: &VoteRequest<TypeConfig>, header: Option<pb::Header>) -> pb::VoteRequest {
+pub(crate) fn vote_request_to_pb(
+    request: &VoteRequest<TypeConfig>,
+    header: Option<pb::Header>,
+) -> pb::VoteRequest {
     pb::VoteRequest {
         header,
         vote: Some(vote_to_pb(&request.vote)),
@@ -210,11 +237,19 @@ pub(crate) fn vote_request_to_pb(request: &VoteRequest<TypeConfig>, header: Opti
     }
 }
 
-pub(crate) fn vote_request_from_pb(request: &pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, Status> {
-    Ok(VoteRequest::new(vote_from_pb(request.vote.as_ref())?, request.last.as_ref().map(log_id_from_pb)))
+pub(crate) fn vote_request_from_pb(
+    request: &pb::VoteRequest,
+) -> Result<VoteRequest<TypeConfig>, Status> {
+    Ok(VoteRequest::new(
+        vote_from_pb(request.vote.as_ref())?,
+        request.last.as_ref().map(log_id_from_pb),
+    ))
 }
 
-pub(crate) fn vote_response_to_pb(response: &VoteResponse<TypeConfig>, header: Option<pb::Header>) -> pb::VoteResponse {
+pub(crate) fn vote_response_to_pb(
+    response: &VoteResponse<TypeConfig>,
+    header: Option<pb::Header>,
+) -> pb::VoteResponse {
     pb::VoteResponse {
         header,
         vote: Some(vote_to_pb(&response.vote)),
@@ -223,7 +258,9 @@ pub(crate) fn vote_response_to_pb(response: &VoteResponse<TypeConfig>, header: O
     }
 }
 
-pub(crate) fn vote_response_from_pb(response: &pb::VoteResponse) -> Result<VoteResponse<TypeConfig>, Status> {
+pub(crate) fn vote_response_from_pb(
+    response: &pb::VoteResponse,
+) -> Result<VoteResponse<TypeConfig>, Status> {
     Ok(VoteResponse {
         vote: vote_from_pb(response.vote.as_ref())?,
         vote_granted: response.granted,
@@ -253,7 +290,10 @@ pub(crate) fn transfer_request_from_pb(
     ))
 }
 
-pub(crate) fn snapshot_meta_to_pb(meta: &SnapshotMeta, files: Vec<pb::SnapshotFile>) -> pb::SnapshotMeta {
+pub(crate) fn snapshot_meta_to_pb(
+    meta: &SnapshotMeta,
+    files: Vec<pb::SnapshotFile>,
+) -> pb::SnapshotMeta {
     pb::SnapshotMeta {
         last: meta.last_log_id.as_ref().map(log_id_to_pb),
         membership_at: meta.last_membership.log_id().as_ref().map(log_id_to_pb),
@@ -263,7 +303,8 @@ pub(crate) fn snapshot_meta_to_pb(meta: &SnapshotMeta, files: Vec<pb::SnapshotFi
 }
 
 pub(crate) fn snapshot_meta_from_pb(meta: &pb::SnapshotMeta) -> Result<SnapshotMeta, Status> {
-    let membership = meta.membership.as_ref().ok_or_else(|| malformed("the membership of a snapshot"))?;
+    let membership =
+        meta.membership.as_ref().ok_or_else(|| malformed("the membership of a snapshot"))?;
     Ok(SnapshotMeta {
         last_log_id: meta.last.as_ref().map(log_id_from_pb),
         last_membership: stored_membership_from_pb(meta.membership_at.as_ref(), membership)?,
@@ -289,7 +330,8 @@ pub(crate) fn lease_time_to_pb(time: Option<LeaseTime>) -> pb::LeaseTime {
 }
 
 pub(crate) fn lease_time_from_pb(time: &pb::LeaseTime) -> Option<LeaseTime> {
-    time.found.then(|| LeaseTime { granted_s: time.granted_s, left: Duration::from_millis(time.left_ms) })
+    time.found
+        .then(|| LeaseTime { granted_s: time.granted_s, left: Duration::from_millis(time.left_ms) })
 }
 
 #[cfg(test)]
@@ -307,10 +349,13 @@ mod tests {
             birth: 7,
             ..Address::default()
         };
-        let membership = Membership::new(vec![BTreeSet::from([1])], BTreeMap::from([(1, address)])).expect("valid");
-        for payload in
-            [Payload::Blank, Payload::Normal(Commands(Bytes::from_static(b"abc"))), Payload::Membership(membership)]
-        {
+        let membership = Membership::new(vec![BTreeSet::from([1])], BTreeMap::from([(1, address)]))
+            .expect("valid");
+        for payload in [
+            Payload::Blank,
+            Payload::Normal(Commands(Bytes::from_static(b"abc"))),
+            Payload::Membership(membership),
+        ] {
             let entry = Entry { log_id: log_id(3, 1, 9), payload };
             assert_eq!(entry_from_pb(entry_to_pb(&entry)).expect("an entry"), entry);
         }

@@ -22,7 +22,12 @@ const SEARCH_AGAIN_MAX: Duration = Duration::from_secs(3);
 pub(crate) type Failure = (String, String);
 
 /// Says hello to a member on the connection of a lane, which opens that connection. Takes in what it reports of others.
-pub(crate) async fn send_hello(peers: &Peers, member: u64, hint: &str, lane: Lane) -> Result<(), Failure> {
+pub(crate) async fn send_hello(
+    peers: &Peers,
+    member: u64,
+    hint: &str,
+    lane: Lane,
+) -> Result<(), Failure> {
     let address = peers.addresses.address(member, hint);
     let fail = |why: String| (address.clone(), why);
     let mut client = peers.client(member, &address, lane).map_err(|e| fail(e.to_string()))?;
@@ -43,7 +48,11 @@ pub(crate) async fn send_hello(peers: &Peers, member: u64, hint: &str, lane: Lan
     }
     // Earlier builds do not send their id. They are who the membership says, for they refuse messages to another
     // member.
-    if answer.id == member || answer.id == 0 { Ok(()) } else { Err(fail(format!("member {} is there", answer.id))) }
+    if answer.id == member || answer.id == 0 {
+        Ok(())
+    } else {
+        Err(fail(format!("member {} is there", answer.id)))
+    }
 }
 
 /// Takes in the addresses that a member reports of others.
@@ -67,8 +76,10 @@ pub(crate) fn root_cause(status: &Status) -> String {
 pub(crate) async fn search(peers: &Peers, member: u64) -> Result<(), Vec<Failure>> {
     // Other members may know its address.
     let others = peers.addresses.reached().into_iter().filter(|(other, _)| *other != member);
-    join_all(others.map(|(other, address)| async move { send_hello(peers, other, &address, Lane::Control).await }))
-        .await;
+    join_all(others.map(|(other, address)| async move {
+        send_hello(peers, other, &address, Lane::Control).await
+    }))
+    .await;
     let answers = peers.addresses.candidates(member).into_iter().map(|address| async move {
         let answer = hello(peers, 0, member, &address).await;
         (address, answer)
@@ -83,8 +94,11 @@ pub(crate) async fn search(peers: &Peers, member: u64) -> Result<(), Vec<Failure
             Ok(answer) => {
                 peers.addresses.report(answer.id, &address);
                 take_reports(peers, &answer);
-                let who =
-                    if answer.id == 0 { "a member without an id".to_owned() } else { format!("member {}", answer.id) };
+                let who = if answer.id == 0 {
+                    "a member without an id".to_owned()
+                } else {
+                    format!("member {}", answer.id)
+                };
                 failures.push((address, format!("{who} is there")));
             }
             Err(status) => failures.push((address, root_cause(&status))),

@@ -55,7 +55,8 @@ impl Follower {
     }
 
     fn is_late(&self, waited: Duration) -> bool {
-        let expected = self.round_trip() * 3 + Duration::from_micros(self.report.scheduling_delay_us) * 2;
+        let expected =
+            self.round_trip() * 3 + Duration::from_micros(self.report.scheduling_delay_us) * 2;
         self.answered.is_some() && waited >= expected + GAP
     }
 
@@ -112,7 +113,8 @@ impl Followers {
 
     /// Whether this member's own data may fill its links. Another leader would have to send the same.
     pub(crate) fn is_sending_bulk(&self) -> bool {
-        self.is_sending_snapshot() || self.bulk_sent.lock().is_some_and(|at| at.elapsed() < BULK_LASTS)
+        self.is_sending_snapshot()
+            || self.bulk_sent.lock().is_some_and(|at| at.elapsed() < BULK_LASTS)
     }
 }
 
@@ -135,10 +137,17 @@ mod tests {
             for sample in samples.iter().copied().map(Duration::from_millis) {
                 tokio::time::advance(sample).await;
                 follower.record_wait(sample);
-                let report = pb::FollowerReport { scheduling_delay_us: delay_ms * 1000, ..Default::default() };
+                let report = pb::FollowerReport {
+                    scheduling_delay_us: delay_ms * 1000,
+                    ..Default::default()
+                };
                 follower.record_answer(sample, report);
             }
-            assert_eq!((follower.round_trip().as_millis(), follower.gaps()), (median_ms, gaps), "{samples:?}");
+            assert_eq!(
+                (follower.round_trip().as_millis(), follower.gaps()),
+                (median_ms, gaps),
+                "{samples:?}"
+            );
         }
     }
 }

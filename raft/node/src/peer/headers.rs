@@ -71,10 +71,16 @@ impl MessageHeaders {
         };
         check_cluster(&self.cluster, header.protocol, &header.cluster)?;
         if self.removed_ids.contains(header.from) {
-            return Err(Status::failed_precondition(format!("member {} was removed from this cluster", header.from)));
+            return Err(Status::failed_precondition(format!(
+                "member {} was removed from this cluster",
+                header.from
+            )));
         }
         if header.to != self.id {
-            return Err(Status::failed_precondition(format!("this is member {}, not {}", self.id, header.to)));
+            return Err(Status::failed_precondition(format!(
+                "this is member {}, not {}",
+                self.id, header.to
+            )));
         }
         self.check_founding(header.from, header.founder_birth)?;
         if let Some(caller) = &self.caller {
@@ -92,7 +98,9 @@ pub(crate) fn check_cluster(ours: &str, protocol: u32, cluster: &str) -> Result<
         )));
     }
     if cluster != ours {
-        return Err(Status::failed_precondition(format!("this member belongs to cluster {ours}, not to {cluster}")));
+        return Err(Status::failed_precondition(format!(
+            "this member belongs to cluster {ours}, not to {cluster}"
+        )));
     }
     Ok(())
 }
@@ -109,8 +117,13 @@ mod tests {
 
     #[test]
     fn a_wrong_header_is_refused_with_the_reason() {
-        let good =
-            pb::Header { protocol: PROTOCOL_VERSION, cluster: "c1".to_owned(), from: 1, to: 2, founder_birth: 0 };
+        let good = pb::Header {
+            protocol: PROTOCOL_VERSION,
+            cluster: "c1".to_owned(),
+            from: 1,
+            to: 2,
+            founder_birth: 0,
+        };
         let check = |change: &dyn Fn(&mut pb::Header), expected: &str| {
             let mut header = good.clone();
             change(&mut header);

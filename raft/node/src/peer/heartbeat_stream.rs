@@ -63,7 +63,9 @@ impl HeartbeatStream {
             }
             if earlier == 0 {
                 let report = convert::report_from_pb(&answer);
-                peers.followers.update(peer, |follower| follower.record_answer(sent.elapsed(), report));
+                peers
+                    .followers
+                    .update(peer, |follower| follower.record_answer(sent.elapsed(), report));
                 peers.followers.answered.notify_waiters();
                 return Ok(answer);
             }

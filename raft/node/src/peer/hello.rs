@@ -14,8 +14,14 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Says hello to the member that listens at an address. `to` is its id, or 0 when that is not known.
 /// `entries` is the number of entries in this member's log, when it asks whether it had more, and else 0.
-pub(crate) async fn hello(peers: &Peers, entries: u64, to: u64, address: &str) -> Result<pb::HelloResponse, Status> {
-    let mut client = peers.client_at(to, address).map_err(|e| Status::unavailable(e.to_string()))?;
+pub(crate) async fn hello(
+    peers: &Peers,
+    entries: u64,
+    to: u64,
+    address: &str,
+) -> Result<pb::HelloResponse, Status> {
+    let mut client =
+        peers.client_at(to, address).map_err(|e| Status::unavailable(e.to_string()))?;
     let peer_address = peers.addresses.own().to_owned();
     let request = pb::HelloRequest {
         protocol: PROTOCOL_VERSION,
@@ -26,6 +32,9 @@ pub(crate) async fn hello(peers: &Peers, entries: u64, to: u64, address: &str) -
     };
     let answer = tokio::time::timeout(TIMEOUT, client.hello(request)).await;
     let answer = answer.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner();
-    peers.headers.revocations.learn(answer.names.iter().map(|member| (member.id, member.name.as_str())));
+    peers
+        .headers
+        .revocations
+        .learn(answer.names.iter().map(|member| (member.id, member.name.as_str())));
     Ok(answer)
 }

@@ -32,10 +32,14 @@ impl PeerIdentity {
     pub(crate) fn check(&self, id: u64, revocations: &Revocations) -> Result<(), Status> {
         let name = &self.certificate.user;
         if !self.validity.is_valid() {
-            return Err(Status::permission_denied(format!("the certificate of {name} is revoked or has expired")));
+            return Err(Status::permission_denied(format!(
+                "the certificate of {name} is revoked or has expired"
+            )));
         }
         if self.is_named && !revocations.may_be(name, id) {
-            return Err(Status::permission_denied(format!("the certificate of {name} is not that of member {id}")));
+            return Err(Status::permission_denied(format!(
+                "the certificate of {name} is not that of member {id}"
+            )));
         }
         Ok(())
     }
@@ -44,7 +48,9 @@ impl PeerIdentity {
 /// Refuses requests with a certificate that names neither a master nor a read replica.
 pub(crate) fn require_member(request: Request<()>) -> Result<Request<()>, Status> {
     let connection = request.extensions().get::<Option<PeerIdentity>>();
-    if connection.is_some_and(|identity| identity.as_ref().is_none_or(|peer| peer.certificate.is_member())) {
+    if connection
+        .is_some_and(|identity| identity.as_ref().is_none_or(|peer| peer.certificate.is_member()))
+    {
         Ok(request)
     } else {
         Err(Status::permission_denied(format!(

@@ -13,8 +13,8 @@ use openraft::alias::SnapshotOf;
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use raft_state::Keyring;
@@ -54,17 +54,24 @@ impl SentSnapshotCheck {
     /// Logs why a transfer failed, and reports damage of the checkpoint.
     async fn check(&self, error: &TransferError, checkpoint: &Checkpoint) {
         match error {
-            TransferError::Unreadable(error) => self.damage.report(format!("its snapshot cannot be read: {error}")),
+            TransferError::Unreadable(error) => {
+                self.damage.report(format!("its snapshot cannot be read: {error}"))
+            }
             TransferError::Damaged(status) => {
                 tracing::error!("a peer refuses this member's snapshot: {}", status.message());
                 // The checksums may have been misread.
                 checkpoint.set_files(None);
-                match checkpoint.verify_checkpoint(self.storage.clone(), self.keyring.clone()).await {
-                    Ok(_) => tracing::warn!("the snapshot is sound here: it was damaged on its way"),
+                match checkpoint.verify_checkpoint(self.storage.clone(), self.keyring.clone()).await
+                {
+                    Ok(_) => {
+                        tracing::warn!("the snapshot is sound here: it was damaged on its way")
+                    }
                     Err(error) => self.damage.report(format!("its snapshot is damaged: {error}")),
                 }
             }
-            TransferError::NotStarted(status) => tracing::trace!("a peer takes no snapshot: {status}"),
+            TransferError::NotStarted(status) => {
+                tracing::trace!("a peer takes no snapshot: {status}")
+            }
             TransferError::Peer(status) => tracing::warn!("sending a snapshot failed: {status}"),
         }
     }
@@ -176,7 +183,9 @@ impl PeerNetwork {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.client(Lane::Control)?;
         let request = convert::vote_request_to_pb(&request, self.header());
-        let call = async { if is_pre_vote { client.pre_vote(request).await } else { client.vote(request).await } };
+        let call = async {
+            if is_pre_vote { client.pre_vote(request).await } else { client.vote(request).await }
+        };
         // Pre-votes are repeated, and would pile up at a stopped process. A vote takes as long as the voter's disk.
         let response = timeout(if is_pre_vote { CALL_TIMEOUT } else { Duration::MAX }, call).await;
         let response = response.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")));
@@ -207,12 +216,19 @@ fn backoff() -> impl Iterator<Item = Duration> + Send {
 impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     type SnapshotData = Checkpoint;
 
-    async fn append_entries(&mut self, request: AppendEntriesRequest<TypeConfig>, option: RPCOption) -> AppendResult {
-        let answers = self.stream_append(Box::pin(futures::stream::iter([request])), option).await?;
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> AppendResult {
+        let answers =
+            self.stream_append(Box::pin(futures::stream::iter([request])), option).await?;
         let first = { answers }.next().await;
         match first {
             Some(result) => result,
-            None => Err(RPCError::Network(NetworkError::from_string("the peer ended the stream without an answer"))),
+            None => Err(RPCError::Network(NetworkError::from_string(
+                "the peer ended the stream without an answer",
+            ))),
         }
     }
 
@@ -225,10 +241,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         if self.lane == Lane::Control {
-            let answers = futures::stream::unfold((self, input), |(network, mut input)| async move {
-                let request = input.next().await?;
-                Some((network.send_heartbeat(request).await, (network, input)))
-            });
+            let answers =
+                futures::stream::unfold((self, input), |(network, mut input)| async move {
+                    let request = input.next().await?;
+                    Some((network.send_heartbeat(request).await, (network, input)))
+                });
             return Box::pin(async move { Ok(answers.boxed()) });
         }
         let header = self.header();
@@ -254,12 +271,16 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         });
         Box::pin(async move {
             let network = &*self;
-            let response = network.client(network.lane)?.append(requests).await.map_err(|s| network.unreachable(&s))?;
+            let response = network
+                .client(network.lane)?
+                .append(requests)
+                .await
+                .map_err(|s| network.unreachable(&s))?;
             let answers = response.into_inner().map(move |answer| {
                 let answer = answer.map_err(|s| network.unreachable(&s))?;
-                let leader = leader
-                    .get()
-                    .ok_or_else(|| network.unreachable(&Status::internal("a response without a request")))?;
+                let leader = leader.get().ok_or_else(|| {
+                    network.unreachable(&Status::internal("a response without a request"))
+                })?;
                 network.take_answer(answer, *leader)
             });
             Ok(answers.boxed())
@@ -292,11 +313,17 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let client = self.client(Lane::Bulk)?;
         // openraft also keeps offering a snapshot to a member that is gone.
         let followers = &self.peers.followers;
-        let _sending = followers.get(self.peer).has_answered_within(CALL_TIMEOUT).then(|| followers.snapshots.clone());
+        let _sending = followers
+            .get(self.peer)
+            .has_answered_within(CALL_TIMEOUT)
+            .then(|| followers.snapshots.clone());
         let checkpoint = snapshot.snapshot.clone();
-        let retained = self.retention.keep_after(snapshot.meta.last_log_id.map_or(0, |last| last.index));
+        let retained =
+            self.retention.keep_after(snapshot.meta.last_log_id.map_or(0, |last| last.index));
         let send = async move {
-            let sent = snapshot_transfer::send(client, self.header(), &self.peers.headers, vote, snapshot).await;
+            let sent =
+                snapshot_transfer::send(client, self.header(), &self.peers.headers, vote, snapshot)
+                    .await;
             if let Err(error) = &sent {
                 self.snapshot_check.check(error, &checkpoint).await;
             }
@@ -305,7 +332,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             }
             // `Unreachable` in any case, which openraft tries again: other errors would end the Raft core, while this
             // member may still be needed.
-            sent.map_err(|_| StreamingError::Unreachable(Unreachable::from_string("the snapshot transfer failed")))
+            sent.map_err(|_| {
+                StreamingError::Unreachable(Unreachable::from_string(
+                    "the snapshot transfer failed",
+                ))
+            })
         };
         tokio::select! {
             biased;
@@ -321,7 +352,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.client(Lane::Control)?;
         let message = convert::transfer_request_to_pb(&request, self.header());
-        let response = client.transfer_leader(message).await.map_err(|s| self.unreachable(&s))?.into_inner();
+        let response =
+            client.transfer_leader(message).await.map_err(|s| self.unreachable(&s))?.into_inner();
         self.check(response.header.as_ref())?;
         if response.refusal.is_empty() {
             return Ok(Ok(()));

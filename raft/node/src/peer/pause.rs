@@ -39,7 +39,9 @@ impl Pause {
     }
 
     pub(crate) fn set_silent(&self, is_silent: bool) {
-        self.0.send_if_modified(|reasons| std::mem::replace(&mut reasons.election, is_silent) != is_silent);
+        self.0.send_if_modified(|reasons| {
+            std::mem::replace(&mut reasons.election, is_silent) != is_silent
+        });
     }
 
     pub(crate) async fn wait_while_silent(&self) {
@@ -61,13 +63,19 @@ impl Pause {
     }
 
     /// Holds requests of replication back while there is a reason.
-    pub(crate) fn gate<S: Stream + Unpin>(&self, requests: S) -> impl Stream<Item = S::Item> + use<S> {
-        futures::stream::unfold((requests, self.0.subscribe()), |(mut requests, mut reasons)| async move {
-            let request = requests.next().await?;
-            // An error: this member stops.
-            let _ = reasons.wait_for(|reasons| !reasons.election && !reasons.hand_over).await;
-            Some((request, (requests, reasons)))
-        })
+    pub(crate) fn gate<S: Stream + Unpin>(
+        &self,
+        requests: S,
+    ) -> impl Stream<Item = S::Item> + use<S> {
+        futures::stream::unfold(
+            (requests, self.0.subscribe()),
+            |(mut requests, mut reasons)| async move {
+                let request = requests.next().await?;
+                // An error: this member stops.
+                let _ = reasons.wait_for(|reasons| !reasons.election && !reasons.hand_over).await;
+                Some((request, (requests, reasons)))
+            },
+        )
     }
 }
 

@@ -25,10 +25,15 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 pub(crate) async fn keep_connected(peers: Arc<Peers>, mut status: watch::Receiver<StoreStatus>) {
     let mut known: Vec<Member> = Vec::new();
     let mut held: BTreeMap<u64, (bool, JoinSet<()>)> = BTreeMap::new();
-    while let Ok(now) = status.wait_for(|status| status.members != known).await.map(|now| now.members.clone()) {
+    while let Ok(now) =
+        status.wait_for(|status| status.members != known).await.map(|now| now.members.clone())
+    {
         known = now;
-        let others: Vec<&Member> = known.iter().filter(|member| member.id != peers.headers.id).collect();
-        held.retain(|id, (voter, _)| others.iter().any(|member| member.id == *id && member.voter == *voter));
+        let others: Vec<&Member> =
+            known.iter().filter(|member| member.id != peers.headers.id).collect();
+        held.retain(|id, (voter, _)| {
+            others.iter().any(|member| member.id == *id && member.voter == *voter)
+        });
         for member in others {
             held.entry(member.id).or_insert_with(|| (member.voter, tasks(&peers, member)));
         }
@@ -40,7 +45,8 @@ fn tasks(peers: &Arc<Peers>, member: &Member) -> JoinSet<()> {
     if !member.voter {
         return [discovery::follow(peers.clone(), id)].into_iter().collect();
     }
-    let mut tasks: JoinSet<()> = LANES.into_iter().map(|lane| hold(peers.clone(), id, address.clone(), lane)).collect();
+    let mut tasks: JoinSet<()> =
+        LANES.into_iter().map(|lane| hold(peers.clone(), id, address.clone(), lane)).collect();
     tasks.spawn(hold_control(peers.clone(), id, address.clone()));
     tasks
 }
@@ -58,7 +64,8 @@ async fn hold(peers: Arc<Peers>, member: u64, hint: String, lane: Lane) {
 
 /// Keeps the connection of the control lane open, which decides whether a member counts as reached.
 async fn hold_control(peers: Arc<Peers>, member: u64, hint: String) {
-    let (disconnected, moved) = (peers.disconnected(member, Lane::Control), peers.addresses.moved(member));
+    let (disconnected, moved) =
+        (peers.disconnected(member, Lane::Control), peers.addresses.moved(member));
     let mut timer = SearchTimer::new();
     loop {
         let Err(failure) = discovery::send_hello(&peers, member, &hint, Lane::Control).await else {

@@ -73,7 +73,10 @@ pub(crate) async fn send(
         return Err(TransferError::NotStarted(status));
     }
 
-    let meta = convert::snapshot_meta_to_pb(&snapshot.meta, cached_list(&checkpoint).await.map_err(local)?);
+    let meta = convert::snapshot_meta_to_pb(
+        &snapshot.meta,
+        cached_list(&checkpoint).await.map_err(local)?,
+    );
     let offer = pb::SnapshotOffer { header: header.clone(), leader, meta: Some(meta.clone()) };
     let progress = client.offer_snapshot(offer).await.map_err(remote)?.into_inner();
     headers.check(progress.header.as_ref()).map_err(remote)?;
@@ -86,8 +89,12 @@ pub(crate) async fn send(
     }
     let (chunks, outgoing) = mpsc::channel(CHUNKS_AHEAD);
     let reading = tokio::spawn(async move {
-        let first =
-            pb::SnapshotChunk { header: header.clone(), leader, meta: Some(meta.clone()), ..Default::default() };
+        let first = pb::SnapshotChunk {
+            header: header.clone(),
+            leader,
+            meta: Some(meta.clone()),
+            ..Default::default()
+        };
         // The receiver is dropped when the call ends. Then there is nothing more to read.
         if chunks.send(first).await.is_err() {
             return Ok(());
@@ -141,7 +148,8 @@ async fn read_file(
         }
         let checksum = crc32c::crc32c(&data);
         let length = data.len() as u64;
-        let chunk = pb::SnapshotChunk { offset, checksum, data: Bytes::from(data), ..template.clone() };
+        let chunk =
+            pb::SnapshotChunk { offset, checksum, data: Bytes::from(data), ..template.clone() };
         if chunks.send(chunk).await.is_err() {
             return Ok(false);
         }
@@ -165,7 +173,10 @@ fn list(folder: &Path) -> io::Result<Vec<pb::SnapshotFile>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        let name = entry.file_name().into_string().map_err(|_| io::Error::other("a file name is not valid UTF-8"))?;
+        let name = entry
+            .file_name()
+            .into_string()
+            .map_err(|_| io::Error::other("a file name is not valid UTF-8"))?;
         names.push(name);
     }
     names.sort();
@@ -244,9 +255,13 @@ impl SnapshotReceiver {
         if let Some(refusal) = self.wrong_key.get() {
             return Err(refusal.clone());
         }
-        let meta = meta.ok_or_else(|| Status::invalid_argument("the snapshot offer is empty"))?.clone();
+        let meta =
+            meta.ok_or_else(|| Status::invalid_argument("the snapshot offer is empty"))?.clone();
         if let Some(file) = meta.files.iter().find(|f| !is_file_name(&f.name)) {
-            return Err(Status::invalid_argument(format!("{:?} names no file of a snapshot", file.name)));
+            return Err(Status::invalid_argument(format!(
+                "{:?} names no file of a snapshot",
+                file.name
+            )));
         }
         // There is one leader, and it sends one snapshot at a time. So an earlier transfer is dead, even if its
         // connection has not noticed yet.
@@ -262,7 +277,8 @@ impl SnapshotReceiver {
             }
             files.iter().map(|f| held_bytes(&folder.join(&f.name))).collect()
         });
-        let held = held.await.map_err(|e| Status::internal(format!("receiving a snapshot: {e}")))?;
+        let held =
+            held.await.map_err(|e| Status::internal(format!("receiving a snapshot: {e}")))?;
         *offered = Some(meta);
         Ok(held)
     }
@@ -282,7 +298,9 @@ impl SnapshotReceiver {
                 chunk = chunks.next() => chunk.transpose(),
             }
         };
-        let first = next().await?.ok_or_else(|| Status::invalid_argument("the snapshot stream is empty"))?;
+        let first = next()
+            .await?
+            .ok_or_else(|| Status::invalid_argument("the snapshot stream is empty"))?;
         let from = headers.check(first.header.as_ref())?;
         let vote = convert::vote_from_pb(first.leader.as_ref())?;
         let Some(meta) = first.meta.filter(|meta| offered.as_ref() == Some(meta)) else {
@@ -291,7 +309,10 @@ impl SnapshotReceiver {
         while let Some(chunk) = next().await? {
             headers.check(chunk.header.as_ref())?;
             let file = meta.files.get(chunk.file as usize);
-            let name = file.ok_or_else(|| Status::invalid_argument("a chunk names an unknown file"))?.name.clone();
+            let name = file
+                .ok_or_else(|| Status::invalid_argument("a chunk names an unknown file"))?
+                .name
+                .clone();
             let path = self.partial().join(&name);
             run_blocking(move || write_chunk(&path, &chunk))
                 .await
@@ -307,19 +328,27 @@ impl SnapshotReceiver {
             io::ErrorKind::InvalidData => self.refuse(&format!("it is not what was sent: {e}")),
             _ => Status::internal(format!("keeping a snapshot: {e}")),
         })?;
-        let received = Checkpoint::received(complete, self.storage.clone(), self.keyring.clone()).await;
+        let received =
+            Checkpoint::received(complete, self.storage.clone(), self.keyring.clone()).await;
         let snapshot = received.map_err(|error| self.refuse_unreadable(&error))?;
         let position = snapshot.position().map_err(|e| self.refuse(&e.to_string()))?;
         if position.as_ref() != Some(&raft_meta) {
-            return Err(self.refuse(&format!("it holds {position:?}, and {raft_meta:?} was offered")));
+            return Err(
+                self.refuse(&format!("it holds {position:?}, and {raft_meta:?} was offered"))
+            );
         }
         Ok((from, vote, SnapshotOf::<TypeConfig, _> { meta: raft_meta, snapshot }))
     }
 
     fn refuse_unreadable(&self, error: &io::Error) -> Status {
-        if let Some(raft_log::Error::WrongKey { .. }) = error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        if let Some(raft_log::Error::WrongKey { .. }) =
+            error.get_ref().and_then(|cause| cause.downcast_ref())
+        {
             tracing::error!("snapshots are refused until this member restarts: {error}");
-            return self.wrong_key.get_or_init(|| Status::failed_precondition(error.to_string())).clone();
+            return self
+                .wrong_key
+                .get_or_init(|| Status::failed_precondition(error.to_string()))
+                .clone();
         }
         self.refuse(&format!("it was damaged when it was sent: {error}"))
     }
@@ -433,8 +462,10 @@ mod tests {
 
     fn receiver(folder: &Path) -> SnapshotReceiver {
         let keyring = Arc::new(TestKeyring);
-        let (store, ..) = raft_log::StateStore::open(&folder.join("state"), keyring.clone()).expect("a state");
-        SnapshotReceiver::new(folder.join("incoming"), Arc::new(store), keyring, Arc::default()).expect("a receiver")
+        let (store, ..) =
+            raft_log::StateStore::open(&folder.join("state"), keyring.clone()).expect("a state");
+        SnapshotReceiver::new(folder.join("incoming"), Arc::new(store), keyring, Arc::default())
+            .expect("a receiver")
     }
 
     #[tokio::test]
@@ -456,12 +487,20 @@ mod tests {
         let SnapshotReceiver { storage, keyring, .. } = receiver(directory.path());
         let source = directory.path().join("source");
         storage.checkpoint(&source).expect("a checkpoint");
-        let checkpoint = Checkpoint::received(source.clone(), storage, keyring).await.expect("a sound checkpoint");
+        let checkpoint = Checkpoint::received(source.clone(), storage, keyring)
+            .await
+            .expect("a sound checkpoint");
 
-        let dead = TlsChannel::new(|| Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) }));
-        let snapshot = SnapshotOf::<TypeConfig, _> { meta: SnapshotMeta::default(), snapshot: checkpoint.clone() };
+        let dead =
+            TlsChannel::new(|| Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) }));
+        let snapshot = SnapshotOf::<TypeConfig, _> {
+            meta: SnapshotMeta::default(),
+            snapshot: checkpoint.clone(),
+        };
         let client = Client::new(PeerChannel::Tls(dead));
-        let sent = send(client, None, &MessageHeaders::default(), Vote::new_committed(1, 2), snapshot).await;
+        let sent =
+            send(client, None, &MessageHeaders::default(), Vote::new_committed(1, 2), snapshot)
+                .await;
         assert!(matches!(sent, Err(TransferError::NotStarted(_))), "{sent:?}");
         assert_eq!(checkpoint.files(), None);
 
@@ -497,7 +536,8 @@ mod tests {
     async fn dropping_an_earlier_snapshot_keeps_the_files_of_a_later_one() {
         let folder = tempfile::tempdir().expect("a folder");
         let receiver = receiver(folder.path());
-        let headers = MessageHeaders { cluster: "c".to_owned(), id: 1, ..MessageHeaders::default() };
+        let headers =
+            MessageHeaders { cluster: "c".to_owned(), id: 1, ..MessageHeaders::default() };
         let sender = MessageHeaders { id: 2, ..headers.clone() };
         let mut received = Vec::new();
         for number in 0..2 {
@@ -515,7 +555,13 @@ mod tests {
             let chunks = meta.files.iter().zip(0..).map(|(file, number)| {
                 let data = fs::read(source.join(&file.name)).expect("a file");
                 let (checksum, header) = (crc32c::crc32c(&data), sender.to(1));
-                pb::SnapshotChunk { header, file: number, checksum, data: data.into(), ..first.clone() }
+                pb::SnapshotChunk {
+                    header,
+                    file: number,
+                    checksum,
+                    data: data.into(),
+                    ..first.clone()
+                }
             });
             let chunks = futures::stream::iter([first.clone()].into_iter().chain(chunks).map(Ok));
             let (_, _, snapshot) = receiver.receive(&headers, chunks).await.expect("a snapshot");
@@ -533,21 +579,31 @@ mod tests {
         let receiver = receiver(folder.path());
         let offer = meta(7, &[("a", b"abcdef")]);
         receiver.offer(Some(&offer)).await.expect("an answer");
-        let headers = MessageHeaders { cluster: "c".to_owned(), id: 1, ..MessageHeaders::default() };
+        let headers =
+            MessageHeaders { cluster: "c".to_owned(), id: 1, ..MessageHeaders::default() };
         let sender = MessageHeaders { id: 2, ..headers.clone() };
         let leader = Some(convert::vote_to_pb(&Vote::new_committed(1, 2)));
-        let first =
-            pb::SnapshotChunk { header: sender.to(1), leader, meta: Some(offer), ..pb::SnapshotChunk::default() };
+        let first = pb::SnapshotChunk {
+            header: sender.to(1),
+            leader,
+            meta: Some(offer),
+            ..pb::SnapshotChunk::default()
+        };
         // Nothing more ever comes, and nobody says so.
         let silent = futures::stream::iter([Ok(first)]).chain(futures::stream::pending());
         let hanging = tokio::spawn({
             let receiver = receiver.clone();
-            async move { receiver.receive(&headers, silent).await.map(drop).map_err(|status| status.code()) }
+            async move {
+                receiver.receive(&headers, silent).await.map(drop).map_err(|status| status.code())
+            }
         });
         while receiver.offered.try_lock().is_ok() {
             tokio::task::yield_now().await;
         }
-        assert_eq!(receiver.offer(Some(&meta(8, &[("a", b"abcdef")]))).await.expect("an answer"), [0]);
+        assert_eq!(
+            receiver.offer(Some(&meta(8, &[("a", b"abcdef")]))).await.expect("an answer"),
+            [0]
+        );
         assert_eq!(hanging.await.expect("a task"), Err(Code::Aborted));
     }
 

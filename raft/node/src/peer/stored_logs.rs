@@ -30,7 +30,13 @@ impl StoredLogs {
         // Part by part, because a leader of an earlier release reports only the entries.
         let highest = |(id, now): (u64, Position)| {
             let before = before.get(&id).copied().unwrap_or_default();
-            (id, Position { leader: now.leader.max(before.leader), entries: now.entries.max(before.entries) })
+            (
+                id,
+                Position {
+                    leader: now.leader.max(before.leader),
+                    entries: now.entries.max(before.entries),
+                },
+            )
         };
         known.entries = logs.into_iter().map(highest).collect();
         let KnownLogs { entries, rolled_back } = &mut *known;
@@ -69,7 +75,8 @@ impl StoredLogs {
 
 /// How many committed entries each member has stored, as a leader knows it.
 pub(crate) fn stored_entries(now: &RaftMetrics) -> Vec<(u64, Position)> {
-    let matched = |id: u64| now.replication.as_ref().and_then(|all| all.get(&id).copied().flatten());
+    let matched =
+        |id: u64| now.replication.as_ref().and_then(|all| all.get(&id).copied().flatten());
     let members = now.membership_config.membership().nodes();
     members.map(|(id, _)| (*id, position(matched(*id).min(now.cluster_committed)))).collect()
 }

@@ -136,7 +136,8 @@ pub(crate) async fn run(
         }
         let traces = batch.iter().filter_map(|proposal| proposal.trace);
         let spans: Vec<Span> = traces.map(|trace| commit_span(trace, batch.len())).collect();
-        let mut results: Vec<ResultSender> = batch.into_iter().map(|proposal| proposal.result).collect();
+        let mut results: Vec<ResultSender> =
+            batch.into_iter().map(|proposal| proposal.result).collect();
         metrics.batch_proposals.record(results.len() as u64);
         let round = pacing.begin_round(results.len());
         let (responder, committed, completed) = ProgressResponder::new();

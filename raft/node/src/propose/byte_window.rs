@@ -74,7 +74,9 @@ pub(crate) fn derived_bytes_of(command: &Command) -> usize {
     /// Usual objects are not scanned.
     const SCANNED_BYTES_MIN: usize = 8 << 10;
     let bytes = command.unattributed().object_writes().iter().map(|write| match &write.action {
-        Action::Put(Payload::Object { json, .. }) if json.len() >= SCANNED_BYTES_MIN => derived_bytes(&write.key, json),
+        Action::Put(Payload::Object { json, .. }) if json.len() >= SCANNED_BYTES_MIN => {
+            derived_bytes(&write.key, json)
+        }
         _ => 0,
     });
     bytes.sum::<u64>() as usize
@@ -91,7 +93,8 @@ fn object_bytes(write: &ObjectCommand, state: &Snapshot) -> usize {
 fn txn_bytes(txn: &Txn, state: &Snapshot) -> usize {
     let op_bytes = |op: &Op| match op {
         Op::Put(put) => {
-            put.key.len() + put.value.as_ref().map_or_else(|| stored_bytes(&put.key, state), |new| new.len())
+            put.key.len()
+                + put.value.as_ref().map_or_else(|| stored_bytes(&put.key, state), |new| new.len())
         }
         Op::Txn(inner) => txn_bytes(inner, state),
         Op::Range(_) | Op::Delete(_) => 0,
@@ -122,11 +125,17 @@ mod tests {
             let put = Put { key: "k".into(), value, lease: Some(0), want_previous: false };
             Command::EtcdTxn(Txn { then: vec![Op::Put(put)], ..Txn::default() })
         };
-        let delete = ObjectCommand { key: "k".into(), epoch: None, expect: Expect::Any, action: Action::Delete };
+        let delete = ObjectCommand {
+            key: "k".into(),
+            epoch: None,
+            expect: Expect::Any,
+            action: Action::Delete,
+        };
         let store = Solo::new();
         store.propose(vec![put(Some(vec![0; 60_000].into()))], deadline).await.unwrap();
         let window = ByteWindow::new();
-        let enter = |command| window.enter(copied_bytes(&command, &store.snapshot()), 100_000, deadline);
+        let enter =
+            |command| window.enter(copied_bytes(&command, &store.snapshot()), 100_000, deadline);
 
         let first = enter(Command::Object(delete)).await.unwrap();
         let mut second = Box::pin(enter(put(None)));

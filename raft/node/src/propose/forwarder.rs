@@ -45,7 +45,13 @@ struct Unanswered {
 impl Unanswered {
     fn new() -> Self {
         let window = Window::new(MESSAGES_IN_FLIGHT, MESSAGE_BYTES);
-        Self { tickets: BTreeMap::new(), messages: BTreeMap::new(), sent: 0, window, is_broken: false }
+        Self {
+            tickets: BTreeMap::new(),
+            messages: BTreeMap::new(),
+            sent: 0,
+            window,
+            is_broken: false,
+        }
     }
 
     /// These proposals are sent in one message.
@@ -84,9 +90,12 @@ impl Forwarder {
     ) -> Self {
         let (proposals, queue) = mpsc::unbounded_channel();
         let unanswered = Arc::new(Mutex::new(Unanswered::new()));
-        let forwarder = Self { proposals, results: results.clone(), unanswered: unanswered.clone() };
+        let forwarder =
+            Self { proposals, results: results.clone(), unanswered: unanswered.clone() };
         tokio::spawn(async move {
-            if let Err(status) = forward(&peers, leader, &address, queue, &pending, &results, &unanswered).await {
+            if let Err(status) =
+                forward(&peers, leader, &address, queue, &pending, &results, &unanswered).await
+            {
                 tracing::debug!(leader, "forwarding to the leader failed: {status}");
             }
             let mut unanswered = unanswered.lock();
@@ -99,7 +108,12 @@ impl Forwarder {
         forwarder
     }
 
-    pub(crate) fn send(&self, ticket: u64, commands: Bytes, trace: Option<raft_trace::SpanContext>) {
+    pub(crate) fn send(
+        &self,
+        ticket: u64,
+        commands: Bytes,
+        trace: Option<raft_trace::SpanContext>,
+    ) {
         let mut unanswered = self.unanswered.lock();
         if unanswered.is_broken {
             let _ = self.results.send((ticket, LogResult::Unknown));
@@ -107,7 +121,8 @@ impl Forwarder {
         }
         unanswered.tickets.entry(ticket).or_insert(0);
         // An error: the stream breaks just now, and this proposal gets its result then.
-        let trace = trace.map(|trace| Bytes::copy_from_slice(&trace.to_bytes())).unwrap_or_default();
+        let trace =
+            trace.map(|trace| Bytes::copy_from_slice(&trace.to_bytes())).unwrap_or_default();
         let _ = self.proposals.send(pb::Proposal { ticket, commands, trace });
     }
 
@@ -133,7 +148,9 @@ async fn forward(
     results: &mpsc::UnboundedSender<(u64, LogResult)>,
     unanswered: &Arc<Mutex<Unanswered>>,
 ) -> Result<(), Status> {
-    let mut client = peers.client(leader, address, Lane::Forward).map_err(|e| Status::unavailable(e.to_string()))?;
+    let mut client = peers
+        .client(leader, address, Lane::Forward)
+        .map_err(|e| Status::unavailable(e.to_string()))?;
     let messages = messages(queue, peers.clone(), leader, pending.clone(), unanswered.clone());
     let mut answers = client.forward(messages).await?.into_inner();
     while let Some(answer) = answers.message().await? {
@@ -193,7 +210,10 @@ fn messages(
             unanswered.lock().send(&proposals, slot);
             let has_room = unanswered.lock().messages.len() <= MESSAGES_IN_FLIGHT / 2;
             let header = peers.headers.to(leader);
-            Some((pb::ForwardRequest { header, proposals, has_room }, (queue, peers, pending, unanswered, window)))
+            Some((
+                pb::ForwardRequest { header, proposals, has_room },
+                (queue, peers, pending, unanswered, window),
+            ))
         },
     )
 }
@@ -206,7 +226,10 @@ mod tests {
     async fn a_message_is_answered_when_all_its_proposals_are() {
         let mut unanswered = Unanswered::new();
         let proposals = |tickets: &[u64]| -> Vec<pb::Proposal> {
-            tickets.iter().map(|ticket| pb::Proposal { ticket: *ticket, ..pb::Proposal::default() }).collect()
+            tickets
+                .iter()
+                .map(|ticket| pb::Proposal { ticket: *ticket, ..pb::Proposal::default() })
+                .collect()
         };
         let answered = |unanswered: &Unanswered| unanswered.sent - unanswered.messages.len() as u64;
         let window = unanswered.window.clone();

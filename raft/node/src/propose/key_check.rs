@@ -34,7 +34,8 @@ impl KeyCheck {
     /// Whether these commands must wait for [`KeyCheck::run`].
     pub(crate) fn is_needed_for(&self, commands: &[Command]) -> bool {
         let mut writes = commands.iter().flat_map(Command::object_writes);
-        !self.passed.initialized() && writes.any(|write| matches!(write.action, Action::Put(Payload::Sealed { .. })))
+        !self.passed.initialized()
+            && writes.any(|write| matches!(write.action, Action::Put(Payload::Sealed { .. })))
     }
 
     /// Waits until a quorum has confirmed the key. The error is the refusal for the client.
@@ -44,17 +45,21 @@ impl KeyCheck {
 }
 
 async fn ask_voters(context: &Context) -> Result<(), String> {
-    let Payload::Sealed { key_id, nonce, ciphertext, .. } = context.config.keyring.seal(SAMPLE_KEY, &[], 0) else {
+    let Payload::Sealed { key_id, nonce, ciphertext, .. } =
+        context.config.keyring.seal(SAMPLE_KEY, &[], 0)
+    else {
         return Ok(());
     };
-    let sample = &pb::CheckKeyRequest { header: None, key_id, nonce: nonce.to_vec().into(), ciphertext };
+    let sample =
+        &pb::CheckKeyRequest { header: None, key_id, nonce: nonce.to_vec().into(), ciphertext };
     loop {
         let membership = context.raft.metrics().borrow_watched().membership_config.clone();
         let mut answers = FuturesUnordered::new();
         for id in membership.voter_ids() {
             let voter = membership.get_node(&id).cloned().unwrap_or_default();
             answers.push(async move {
-                let answer = tokio::time::timeout(CALL_TIMEOUT, ask(context, id, &voter.peer, sample)).await;
+                let answer =
+                    tokio::time::timeout(CALL_TIMEOUT, ask(context, id, &voter.peer, sample)).await;
                 (id, voter.name, answer)
             });
         }
@@ -97,7 +102,9 @@ async fn ask(context: &Context, id: u64, address: &str, sample: &pb::CheckKeyReq
         if let Ok(mut client) = peers.client(id, address, Lane::Control) {
             let request = pb::CheckKeyRequest { header: peers.headers.to(id), ..sample.clone() };
             match client.check_key(request).await.map(tonic::Response::into_inner) {
-                Ok(answer) if peers.headers.check(answer.header.as_ref()).is_ok() => return answer.has_key,
+                Ok(answer) if peers.headers.check(answer.header.as_ref()).is_ok() => {
+                    return answer.has_key;
+                }
                 // An earlier release cannot tell, and must not block writes during an upgrade.
                 Err(status) if status.code() == Code::Unimplemented => return true,
                 _ => {}

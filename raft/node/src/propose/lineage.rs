@@ -24,7 +24,9 @@ pub(super) async fn draw(context: Context) {
     let cluster_id = &peers.headers.cluster;
     while status.wait_for(|status| status.leads).await.is_ok() {
         // The parent's lineage may be in an entry of an earlier term.
-        let is_current = |now: &RaftMetrics| now.last_applied.is_some_and(|id| id.leader_id == now.vote.leader_id);
+        let is_current = |now: &RaftMetrics| {
+            now.last_applied.is_some_and(|id| id.leader_id == now.vote.leader_id)
+        };
         if raft.metrics().wait_until(is_current).await.is_err() {
             return;
         }
@@ -34,8 +36,10 @@ pub(super) async fn draw(context: Context) {
         }
 
         let parent = metadata.record::<LineageRecord>();
-        let ancestors: Vec<LineageId> = parent.iter().flat_map(|parent| parent.lineage.ids()).collect();
-        let ids = ProposalIds { boot: SHARED_BOOT_ID, first: ancestors.len() as u64 + 1, low_water: 0 };
+        let ancestors: Vec<LineageId> =
+            parent.iter().flat_map(|parent| parent.lineage.ids()).collect();
+        let ids =
+            ProposalIds { boot: SHARED_BOOT_ID, first: ancestors.len() as u64 + 1, low_water: 0 };
         let lineage = Lineage { id: LineageId(RandomSource.id()), ancestors };
         let command = LineageRecord { lineage, drawn_by: Some(cluster_id.clone()) }.command();
         let entry = payload::join([&proposal::encode(ids, &[command])].into_iter(), false);

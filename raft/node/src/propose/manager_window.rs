@@ -60,7 +60,10 @@ impl ManagerWindow {
         }
         let window = match self.recent_clients() {
             0 => PROPOSALS_ALONE,
-            _ => PROPOSALS_BESIDE_CLIENTS + (commit_time().as_micros() / APPLY_TIME.as_micros()) as u32,
+            _ => {
+                PROPOSALS_BESIDE_CLIENTS
+                    + (commit_time().as_micros() / APPLY_TIME.as_micros()) as u32
+            }
         };
         let size = PLACES / window.min(PROPOSALS_ALONE);
         let place = tokio::time::timeout_at(deadline.into(), self.places.acquire_many(size)).await;
@@ -79,9 +82,18 @@ mod tests {
         let window = ManagerWindow::new();
         let commit_time = std::cell::Cell::new(Duration::ZERO);
         let enter = async |epoch| {
-            let command = ObjectCommand { key: "k".into(), epoch, expect: Expect::Any, action: Action::Delete };
+            let command = ObjectCommand {
+                key: "k".into(),
+                epoch,
+                expect: Expect::Any,
+                action: Action::Delete,
+            };
             window
-                .enter(&[Command::Object(command)], || commit_time.get(), tokio::time::Instant::now().into_std())
+                .enter(
+                    &[Command::Object(command)],
+                    || commit_time.get(),
+                    tokio::time::Instant::now().into_std(),
+                )
                 .await
         };
         let fill = async || {
@@ -93,7 +105,10 @@ mod tests {
         };
         let places = fill().await;
         assert_eq!(places.len(), 256, "no client has written");
-        assert!(matches!(enter(Some(1)).await, Err(ProposeError::NotApplied(Rejection::DeadlineExceeded))));
+        assert!(matches!(
+            enter(Some(1)).await,
+            Err(ProposeError::NotApplied(Rejection::DeadlineExceeded))
+        ));
         assert!(enter(None).await.is_ok());
         drop(places);
         assert_eq!(fill().await.len(), 32, "beside a client");

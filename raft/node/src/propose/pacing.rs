@@ -74,7 +74,8 @@ impl BatchPacing {
             return Some(item);
         }
         self.expected = self.expected.max(self.under_way.load(Ordering::Relaxed) + waiting);
-        let interval = INTERVAL_FOR_EACH.saturating_mul(self.expected.try_into().unwrap_or(u32::MAX));
+        let interval =
+            INTERVAL_FOR_EACH.saturating_mul(self.expected.try_into().unwrap_or(u32::MAX));
         let due = self.last? + interval.min(longest_interval());
         if waiting >= self.expected - self.expected / LATE_ONE_IN || due <= Instant::now() {
             return None;
@@ -96,17 +97,27 @@ mod tests {
 
     #[test]
     fn long_links_and_few_clients_shorten_the_interval() {
-        for (round_trip_ms, clients, expected_ms) in [(1, 0, 20), (1, 2, 1), (1, 64, 20), (32, 64, 2), (1000, 0, 20)] {
-            assert_eq!(longest_interval(Duration::from_millis(round_trip_ms), clients).as_millis(), expected_ms);
+        for (round_trip_ms, clients, expected_ms) in
+            [(1, 0, 20), (1, 2, 1), (1, 64, 20), (32, 64, 2), (1000, 0, 20)]
+        {
+            assert_eq!(
+                longest_interval(Duration::from_millis(round_trip_ms), clients).as_millis(),
+                expected_ms
+            );
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_entry_waits_only_for_proposals_that_are_expected() {
         // Proposals of the last entry, the time since then, those that wait, and how long they do.
-        for (last, since_ms, waiting, expected_ms) in
-            [(1, 0, 1, 0), (4, 0, 1, 2), (64, 0, 10, 6), (64, 0, 56, 0), (64, 19, 10, 1), (64, 20, 10, 0)]
-        {
+        for (last, since_ms, waiting, expected_ms) in [
+            (1, 0, 1, 0),
+            (4, 0, 1, 2),
+            (64, 0, 10, 6),
+            (64, 0, 56, 0),
+            (64, 19, 10, 1),
+            (64, 20, 10, 0),
+        ] {
             let (_sender, mut queue) = mpsc::unbounded_channel::<()>();
             let mut pacing = BatchPacing::default();
             drop(pacing.begin_round(last));

@@ -50,7 +50,18 @@ impl Router {
         let (result_sender, results) = mpsc::unbounded_channel();
         let (queue, new) = burst::channel();
         let refused = BTreeSet::new();
-        let router = Self { id, pending, peers, leader, batch, metrics, result_sender, results, new, refused };
+        let router = Self {
+            id,
+            pending,
+            peers,
+            leader,
+            batch,
+            metrics,
+            result_sender,
+            results,
+            new,
+            refused,
+        };
         (router, queue)
     }
 
@@ -111,7 +122,13 @@ impl Router {
             Some(leader) if leader == self.id => Route::Local,
             Some(leader) => {
                 let (peers, pending) = (self.peers.clone(), self.pending.clone());
-                Route::Leader(Forwarder::start(peers, leader, view.address, pending, self.result_sender.clone()))
+                Route::Leader(Forwarder::start(
+                    peers,
+                    leader,
+                    view.address,
+                    pending,
+                    self.result_sender.clone(),
+                ))
             }
             None => Route::NoLeader,
         }
@@ -121,7 +138,8 @@ impl Router {
         let Some((encoded, trace)) = self.pending.encoded(first) else { return };
         match route {
             Route::Local => {
-                let (results, origin) = (self.result_sender.clone(), Origin::Own(self.pending.clone()));
+                let (results, origin) =
+                    (self.result_sender.clone(), Origin::Own(self.pending.clone()));
                 let result = ResultSender { ticket: first, results, origin };
                 // An error: this member stops.
                 let _ = self.batch.send(QueuedProposal { encoded, result, trace });
@@ -178,7 +196,8 @@ mod tests {
         let view = LeaderView { term: 1, leader: Some(OWN), address: String::new() };
         let (_leader, leader) = watch::channel(view);
         let (batch, mut queued) = mpsc::unbounded_channel();
-        let (router, queue) = Router::new(OWN, pending.clone(), Arc::new(peers), leader, batch, Arc::default());
+        let (router, queue) =
+            Router::new(OWN, pending.clone(), Arc::new(peers), leader, batch, Arc::default());
         tokio::spawn(router.run());
         let encode = |_, _: &[Command]| Ok::<_, Infallible>(Bytes::from_static(b"x"));
         let added = pending.add(&[Command::Compact { revision: 1 }], None, encode);
@@ -187,7 +206,11 @@ mod tests {
         let mut sent = async || tokio::time::timeout(TIMEOUT, queued.recv()).await.ok().flatten();
         // The log accepts it, and its entry is never applied here.
         let proposal = sent().await.expect("it goes into the log");
-        proposal.result.results.send((proposal.result.ticket, LogResult::Committed)).expect("a router");
+        proposal
+            .result
+            .results
+            .send((proposal.result.ticket, LogResult::Committed))
+            .expect("a router");
         pending.notify_skipped();
         assert!(sent().await.is_some(), "it is sent again");
     }

@@ -52,7 +52,9 @@ mod tests {
 
     #[test]
     fn a_long_link_carries_more_batches_but_no_more_bytes() {
-        for (round_trip_ms, bytes, expected) in [(1, 10, 3), (30, 10, 65), (30, 500, 5), (30, 1000, 3), (30, 5000, 3)] {
+        for (round_trip_ms, bytes, expected) in
+            [(1, 10, 3), (30, 10, 65), (30, 500, 5), (30, 1000, 3), (30, 5000, 3)]
+        {
             let window = Window::new(3, 1000);
             let mut slots = Vec::new();
             while let Some(mut slot) = window.reserve().now_or_never().flatten() {

@@ -58,12 +58,20 @@ impl Standings {
             let vote = *state.vote_ref();
             let leads = state.server_state == ServerState::Leader && vote.leader_id.node_id == id;
             let committed = state.cluster_committed().max(state.local_committed());
-            let index = committed.filter(|last| leads && last.leader_id == vote.leader_id).map(|last| last.index);
+            let index = committed
+                .filter(|last| leads && last.leader_id == vote.leader_id)
+                .map(|last| last.index);
             let voters = state.membership_state.effective().membership().get_joint_config();
             let partners = index.map(|_| partners(id, voters)).unwrap_or_default();
-            let is_all_committed = committed == state.log_ids.last() || planted!(IndexKeptBeforeCommit);
+            let is_all_committed =
+                committed == state.log_ids.last() || planted!(IndexKeptBeforeCommit);
             let lasts = vote.leader_id.node_id != id || (index.is_some() && is_all_committed);
-            let standing = Standing { vote, index, partners, membership: state.membership_state.effective().clone() };
+            let standing = Standing {
+                vote,
+                index,
+                partners,
+                membership: state.membership_state.effective().clone(),
+            };
             *kept.lock() = lasts.then(|| (writes.begun(), standing.clone()));
             standing
         });
@@ -85,9 +93,16 @@ impl Standing {
 
 /// The voters that are a quorum together with `own`, in each set while the membership is changing.
 fn partners(own: u64, voters: &[BTreeSet<u64>]) -> Vec<u64> {
-    let is_quorum =
-        |pair: [u64; 2]| voters.iter().all(|set| pair.iter().filter(|id| set.contains(id)).count() > set.len() / 2);
-    voters.first().into_iter().flatten().copied().filter(|id| *id != own && is_quorum([own, *id])).collect()
+    let is_quorum = |pair: [u64; 2]| {
+        voters.iter().all(|set| pair.iter().filter(|id| set.contains(id)).count() > set.len() / 2)
+    };
+    voters
+        .first()
+        .into_iter()
+        .flatten()
+        .copied()
+        .filter(|id| *id != own && is_quorum([own, *id]))
+        .collect()
 }
 
 #[cfg(test)]

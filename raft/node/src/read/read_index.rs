@@ -52,7 +52,10 @@ impl ReadIndexQueue {
 
     /// Requests the index that a read which begins now must see applied. The sender is dropped when this member stops,
     /// or, with `leader_only`, when it does not lead.
-    pub(crate) async fn request(&self, leader_only: bool) -> Result<u64, oneshot::error::RecvError> {
+    pub(crate) async fn request(
+        &self,
+        leader_only: bool,
+    ) -> Result<u64, oneshot::error::RecvError> {
         let (index, receiver) = oneshot::channel();
         // A member that stops drops the sender, which tells the reader.
         self.queue.send(PendingRead { leader_only, index }).await;
@@ -84,7 +87,13 @@ struct PeerRequests {
 struct PeerStream(Option<RequestStream<pb::ReadIndexRequest, pb::ReadIndexResponse>>);
 
 impl PeerStream {
-    async fn send(&mut self, peers: &Peers, peer: u64, address: &str, vote: &Vote) -> Option<pb::ReadIndexResponse> {
+    async fn send(
+        &mut self,
+        peers: &Peers,
+        peer: u64,
+        address: &str,
+        vote: &Vote,
+    ) -> Option<pb::ReadIndexResponse> {
         let request = pb::ReadIndexRequest {
             header: peers.headers.to(peer),
             timeout_ms: u32::try_from(CALL_TIMEOUT.as_millis()).unwrap_or(u32::MAX),
@@ -92,10 +101,14 @@ impl PeerStream {
         };
         if self.0.is_none() {
             let mut client = peers.client(peer, address, Lane::Control).ok()?;
-            self.0 = Some(RequestStream::open(|requests| async move { client.read_index(requests).await }));
+            self.0 =
+                Some(RequestStream::open(
+                    |requests| async move { client.read_index(requests).await },
+                ));
         }
         let response = self.0.as_mut()?.request(request).await.ok();
-        let response = response.filter(|response| peers.headers.check(response.header.as_ref()).is_ok());
+        let response =
+            response.filter(|response| peers.headers.check(response.header.as_ref()).is_ok());
         if response.is_none() {
             self.0 = None;
         }
@@ -149,7 +162,9 @@ impl ReadIndexConfirmer {
                     requests.streams.clear();
                     // A follower asks again by itself, and perhaps another member.
                     reads.retain(|read| !read.leader_only);
-                    if let Ok(Err(_)) = tokio::time::timeout(RETRY_AFTER, self.leader.changed()).await {
+                    if let Ok(Err(_)) =
+                        tokio::time::timeout(RETRY_AFTER, self.leader.changed()).await
+                    {
                         // Raft has stopped.
                         return;
                     }
@@ -182,8 +197,11 @@ impl ReadIndexConfirmer {
         }
         let own = *self.raft.node_id();
         let partner = partners.get(requests.failures % partners.len().max(1));
-        let asked = membership.voter_ids().filter(|id| *id != own && partner.is_none_or(|partner| partner == id));
-        requests.streams = asked.map(|id| (id, requests.streams.remove(&id).unwrap_or_default())).collect();
+        let asked = membership
+            .voter_ids()
+            .filter(|id| *id != own && partner.is_none_or(|partner| partner == id));
+        requests.streams =
+            asked.map(|id| (id, requests.streams.remove(&id).unwrap_or_default())).collect();
         let confirmed = {
             let follows = self.is_followed(&mut requests.streams, &membership, &vote);
             let mut follows = std::pin::pin!(follows.fuse());
@@ -210,7 +228,8 @@ impl ReadIndexConfirmer {
         let mut answers = FuturesUnordered::new();
         for (id, stream) in streams {
             answers.push(async move {
-                let answer = stream.send(&self.peers, *id, &membership.get_node(id)?.peer, vote).await?;
+                let answer =
+                    stream.send(&self.peers, *id, &membership.get_node(id)?.peer, vote).await?;
                 answer.follows.then_some(*id)
             });
         }
@@ -229,9 +248,19 @@ impl ReadIndexConfirmer {
     }
 
     /// As a follower: the leader confirms.
-    async fn ask_leader(&self, requests: &mut PeerRequests, leader: u64, address: &str) -> Option<u64> {
+    async fn ask_leader(
+        &self,
+        requests: &mut PeerRequests,
+        leader: u64,
+        address: &str,
+    ) -> Option<u64> {
         let vote = self.standings.current().await?.vote;
-        let response = requests.streams.entry(leader).or_default().send(&self.peers, leader, address, &vote).await?;
+        let response = requests
+            .streams
+            .entry(leader)
+            .or_default()
+            .send(&self.peers, leader, address, &vote)
+            .await?;
         response.confirmed.then_some(response.index)
     }
 }

@@ -22,7 +22,13 @@ pub(crate) struct ReadinessProbe {
 
 impl ReadinessProbe {
     pub(crate) fn new(read_index: ReadIndexQueue, applied: watch::Receiver<AppliedState>) -> Self {
-        Self { read_index, applied, readiness: Readiness::default(), started: Instant::now(), read: JoinSet::new() }
+        Self {
+            read_index,
+            applied,
+            readiness: Readiness::default(),
+            started: Instant::now(),
+            read: JoinSet::new(),
+        }
     }
 
     /// Whether this member is ready. Begins a read if one is due.

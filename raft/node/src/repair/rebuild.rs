@@ -31,7 +31,11 @@ pub(crate) enum OpenError {
 
 impl From<io::Error> for OpenError {
     fn from(error: io::Error) -> Self {
-        if Error::is_damage_in(&error) { Self::Fenced(error.to_string()) } else { Self::Other(error) }
+        if Error::is_damage_in(&error) {
+            Self::Fenced(error.to_string())
+        } else {
+            Self::Other(error)
+        }
     }
 }
 
@@ -47,7 +51,8 @@ pub(crate) fn check_log_and_state(log: &LogDisk, applied: Option<LogId>) -> Resu
     let index = |id: Option<LogId>| id.map(|id| id.index);
     let (purged, applied) = (index(log.range().0), index(applied));
     if purged > applied {
-        let detail = format!("it was applied up to {applied:?}, and the log begins after {purged:?}");
+        let detail =
+            format!("it was applied up to {applied:?}, and the log begins after {purged:?}");
         return Err(Error::Damaged { what: "the state", detail });
     }
     // A restored member has a state at the first index, and no log.
@@ -70,12 +75,15 @@ pub(crate) struct FencedFolder {
 impl FencedFolder {
     pub(crate) async fn lock(config: &NodeConfig) -> io::Result<Self> {
         let path = config.data_dir.clone();
-        let configured = Identity { cluster: config.cluster_id.clone(), member: 0, birth: RandomSource.id() };
+        let configured =
+            Identity { cluster: config.cluster_id.clone(), member: 0, birth: RandomSource.id() };
         run_blocking(move || {
             let lock = if is_simulated() { None } else { Some(DataFolder::lock(&path)?) };
             // A recovered cluster has another id than it was configured with.
             let identity = match Identity::read(&path) {
-                Ok(Some(known)) if known.member != 0 => Identity { birth: configured.birth, ..known },
+                Ok(Some(known)) if known.member != 0 => {
+                    Identity { birth: configured.birth, ..known }
+                }
                 _ => configured,
             };
             Ok(Self { path, lock, identity })
@@ -95,7 +103,10 @@ impl FencedFolder {
         self.mark(why).await?;
         run_blocking(move || {
             let diverged = fence::diverged_folder(&self.path, self.identity.member);
-            move_aside(&self.path, &if diverged.exists() { diverged } else { self.path.join(ASIDE) })?;
+            move_aside(
+                &self.path,
+                &if diverged.exists() { diverged } else { self.path.join(ASIDE) },
+            )?;
             Identity { member, ..self.identity }.write(&self.path)?;
             fence::clear(&self.path)?;
             drop(self.lock);
@@ -138,7 +149,10 @@ mod tests {
             fs::write(path.join("in-use-by"), "1").expect("a file");
             move_aside(path, &path.join(ASIDE)).expect("moved aside");
             move_aside(path, &path.join(ASIDE)).expect("again, after an interruption");
-            assert_eq!(fs::read_to_string(path.join("damaged/log/rocksdb/000001.log")).expect("a file"), life);
+            assert_eq!(
+                fs::read_to_string(path.join("damaged/log/rocksdb/000001.log")).expect("a file"),
+                life
+            );
             assert_eq!(fs::read_to_string(path.join("damaged/identity")).expect("a file"), life);
             assert!(!path.join("log").exists() && path.join("in-use-by").exists());
         }

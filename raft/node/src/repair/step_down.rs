@@ -57,7 +57,9 @@ impl StepDown {
                         self.fence.fence(&why);
                         return;
                     }
-                    Err(obstacle) => tracing::warn!("this member is damaged ({why}), and waits: {obstacle}"),
+                    Err(obstacle) => {
+                        tracing::warn!("this member is damaged ({why}), and waits: {obstacle}")
+                    }
                 },
                 NextStep::TransferLeadership(to) => {
                     tracing::warn!(to, "handing leadership over");
@@ -92,12 +94,15 @@ fn next_step(id: u64, status: &ClusterStatus, policy: &Autopilot) -> NextStep {
     let voters = status.members.iter().filter(|m| m.member.voter);
     let quorum = voters.clone().count() / 2 + 1;
     let is_alive = |m: &&MemberStatus| m.member.id != id && m.silent < policy.fresh;
-    let has_caught_up = |m: &&MemberStatus| status.last_index.saturating_sub(m.matched_index) <= policy.lag_entries;
+    let has_caught_up =
+        |m: &&MemberStatus| status.last_index.saturating_sub(m.matched_index) <= policy.lag_entries;
     let others: Vec<_> = voters.clone().filter(is_alive).filter(has_caught_up).collect();
     if status.leader == id {
         return match others.iter().max_by_key(|m| m.matched_index) {
             Some(successor) => NextStep::TransferLeadership(successor.member.id),
-            None => NextStep::Stay("no other voter has its data: add masters, or restore a backup into a new cluster"),
+            None => NextStep::Stay(
+                "no other voter has its data: add masters, or restore a backup into a new cluster",
+            ),
         };
     }
     let votes = voters.clone().any(|m| m.member.id == id);
@@ -118,22 +123,24 @@ mod tests {
         const DEAD: u64 = 60_000;
         let policy = Autopilot::default();
         // Id, votes, silent for so many ms, entries of 1000.
-        let check = |what: &str, leader: u64, members: &[(u64, bool, u64, u64)], expected: NextStep| {
-            let members = members.iter().map(|(id, voter, silent, matched)| MemberStatus {
-                timing: None,
-                member: Member { id: *id, voter: *voter, ..Member::default() },
-                matched_index: *matched,
-                silent: Duration::from_millis(*silent),
-                note: String::new(),
-            });
-            let members = members.collect();
-            let status = ClusterStatus { leader, term: 1, last_index: 1000, changing: false, members };
-            let found = next_step(1, &status, &policy);
-            match (&found, &expected) {
-                (NextStep::Stay(_), NextStep::Stay(_)) => {}
-                _ => assert_eq!(found, expected, "{what}"),
-            }
-        };
+        let check =
+            |what: &str, leader: u64, members: &[(u64, bool, u64, u64)], expected: NextStep| {
+                let members = members.iter().map(|(id, voter, silent, matched)| MemberStatus {
+                    timing: None,
+                    member: Member { id: *id, voter: *voter, ..Member::default() },
+                    matched_index: *matched,
+                    silent: Duration::from_millis(*silent),
+                    note: String::new(),
+                });
+                let members = members.collect();
+                let status =
+                    ClusterStatus { leader, term: 1, last_index: 1000, changing: false, members };
+                let found = next_step(1, &status, &policy);
+                match (&found, &expected) {
+                    (NextStep::Stay(_), NextStep::Stay(_)) => {}
+                    _ => assert_eq!(found, expected, "{what}"),
+                }
+            };
         let all = [(1, true, 0, 1000), (2, true, 10, 1000), (3, true, 10, 999)];
         check("a follower of three", 2, &all, NextStep::Leave);
         check("a leader of three", 1, &all, NextStep::TransferLeadership(2));
@@ -143,7 +150,17 @@ mod tests {
         let one_lags = [(1, true, 0, 1000), (2, true, 10, 1000), (3, true, 10, 0)];
         check("a follower beside one that has nothing yet", 2, &one_lags, NextStep::Stay(""));
         check("a leader that is alone", 1, &[(1, true, 0, 1000)], NextStep::Stay(""));
-        check("a leader with a learner", 1, &[(1, true, 0, 1000), (2, false, 1, 1000)], NextStep::Stay(""));
-        check("a learner", 2, &[(1, false, 1, 1000), (2, true, 0, 1000), (3, true, DEAD, 9)], NextStep::Leave);
+        check(
+            "a leader with a learner",
+            1,
+            &[(1, true, 0, 1000), (2, false, 1, 1000)],
+            NextStep::Stay(""),
+        );
+        check(
+            "a learner",
+            2,
+            &[(1, false, 1, 1000), (2, true, 0, 1000), (3, true, DEAD, 9)],
+            NextStep::Leave,
+        );
     }
 }

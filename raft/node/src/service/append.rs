@@ -90,7 +90,10 @@ struct PendingAppend {
 }
 
 /// Answers the requests of a stream, in their order.
-pub(crate) fn answers(context: AppendContext, request: Request<Streaming<pb::AppendRequest>>) -> AppendStream {
+pub(crate) fn answers(
+    context: AppendContext,
+    request: Request<Streaming<pb::AppendRequest>>,
+) -> AppendStream {
     let shared = Arc::<Mutex<Shared>>::default();
     if let Some(on_bytes) = request.extensions().get::<OnBytes>() {
         let contact = context.member.leader_contact.clone();
@@ -111,13 +114,19 @@ pub(crate) fn answers(context: AppendContext, request: Request<Streaming<pb::App
         unsynced_bytes: Arc::new(Semaphore::new(UNSYNCED_BYTES_MAX)),
         shared: shared.clone(),
     };
-    let requests = stream::unfold(requests, |mut requests| async move { Some((requests.next().await?, requests)) });
+    let requests =
+        stream::unfold(
+            requests,
+            |mut requests| async move { Some((requests.next().await?, requests)) },
+        );
     // The status that ended the requests ends the answers too.
-    let failure = stream::iter([shared.clone()]).filter_map(|shared| ready(shared.lock().failure.take().map(Err)));
+    let failure = stream::iter([shared.clone()])
+        .filter_map(|shared| ready(shared.lock().failure.take().map(Err)));
     let mut skipped = 0;
     let answers = context.member.raft.clone().stream_append(requests).filter_map(move |result| {
         let mut shared = shared.lock();
-        let needs_no_answer = shared.pending.pop_front().is_some_and(|request| request.needs_no_answer);
+        let needs_no_answer =
+            shared.pending.pop_front().is_some_and(|request| request.needs_no_answer);
         ready(match result {
             Ok(Ok(_)) if needs_no_answer => {
                 skipped += 1;
@@ -140,12 +149,17 @@ impl AppendContext {
     async fn contradicts_committed(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         let raft = &self.member.raft;
         let Some(committed) = raft.metrics().borrow_watched().local_committed else { return false };
-        let ids = request.prev_log_id.iter().chain(request.entries.iter().map(|entry| &entry.log_id));
-        let differs = ids.take_while(|id| id.index <= committed.index).any(|id| id.leader_id > committed.leader_id);
+        let ids =
+            request.prev_log_id.iter().chain(request.entries.iter().map(|entry| &entry.log_id));
+        let differs = ids
+            .take_while(|id| id.index <= committed.index)
+            .any(|id| id.leader_id > committed.leader_id);
 
         // A deposed leader may well have such an entry.
         let leader = request.vote.leader_id;
-        differs && read_state(raft, move |state| state.vote_ref().leader_id <= leader).await == Some(true)
+        differs
+            && read_state(raft, move |state| state.vote_ref().leader_id <= leader).await
+                == Some(true)
     }
 
     fn report(&self) -> pb::FollowerReport {
@@ -181,15 +195,22 @@ impl AppendRequests {
 
         let mut permit = None;
         if !request.entries.is_empty() {
-            let bytes = request.entries.iter().map(entry_size).sum::<usize>().min(UNSYNCED_BYTES_MAX);
+            let bytes =
+                request.entries.iter().map(entry_size).sum::<usize>().min(UNSYNCED_BYTES_MAX);
             permit = self.unsynced_bytes.clone().acquire_many_owned(bytes as u32).await.ok();
             self.context.member.backlog.wait_for_room().await;
         }
-        self.shared.lock().pending.push_back(PendingAppend { needs_no_answer, _unsynced_bytes: permit });
+        self.shared
+            .lock()
+            .pending
+            .push_back(PendingAppend { needs_no_answer, _unsynced_bytes: permit });
         Some(request)
     }
 
-    fn accept(&self, message: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+    fn accept(
+        &self,
+        message: pb::AppendRequest,
+    ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
         let Context { peers, leader_contact, .. } = &self.context.member;
         let peer = self.headers.check(message.header.as_ref())?;
         let leader = convert::vote_from_pb(message.leader.as_ref())?.leader_id;

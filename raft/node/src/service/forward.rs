@@ -34,7 +34,10 @@ struct Latest {
 }
 
 /// Queues the proposals of a stream, and answers each.
-pub(crate) fn answers(context: ForwardContext, messages: Streaming<pb::ForwardRequest>) -> ForwardStream {
+pub(crate) fn answers(
+    context: ForwardContext,
+    messages: Streaming<pb::ForwardRequest>,
+) -> ForwardStream {
     let (results, answered) = mpsc::unbounded_channel();
     let (failed, failure) = oneshot::channel();
     let (headers, latest) = (context.headers.clone(), Arc::<Latest>::default());
@@ -46,11 +49,15 @@ pub(crate) fn answers(context: ForwardContext, messages: Streaming<pb::ForwardRe
         }
     });
     let mut held = HeldVerdicts::default();
-    let answers = UnboundedReceiverStream::new(answered).ready_chunks(RESULTS_MAX).filter_map(move |results| {
-        let verdicts = held.due(results, latest.has_room.load(Ordering::Relaxed));
-        let header = || headers.to(latest.peer.load(Ordering::Relaxed));
-        std::future::ready(verdicts.map(|verdicts| Ok(pb::ForwardResponse { header: header(), verdicts })))
-    });
+    let answers = UnboundedReceiverStream::new(answered).ready_chunks(RESULTS_MAX).filter_map(
+        move |results| {
+            let verdicts = held.due(results, latest.has_room.load(Ordering::Relaxed));
+            let header = || headers.to(latest.peer.load(Ordering::Relaxed));
+            std::future::ready(
+                verdicts.map(|verdicts| Ok(pb::ForwardResponse { header: header(), verdicts })),
+            )
+        },
+    );
     let end = stream::once(failure).filter_map(|f| async move { f.ok().map(Err) });
     answers.chain(end).boxed()
 }
@@ -71,7 +78,8 @@ async fn queue_all(
             let result = ResultSender { ticket: proposal.ticket, results: results.clone(), origin };
             let trace = raft_trace::SpanContext::from_bytes(&proposal.trace);
             // An error: this member stops, and the stream ends with it.
-            let _ = context.batch.send(QueuedProposal { encoded: proposal.commands, result, trace });
+            let _ =
+                context.batch.send(QueuedProposal { encoded: proposal.commands, result, trace });
         }
     }
     Ok(())
@@ -84,7 +92,8 @@ struct HeldVerdicts(Vec<pb::Verdict>);
 impl HeldVerdicts {
     /// Takes results, and returns the verdicts that are to be sent now.
     fn due(&mut self, results: Vec<(u64, LogResult)>, has_room: bool) -> Option<Vec<pb::Verdict>> {
-        let may_wait = has_room && results.iter().all(|(_, result)| *result == LogResult::Committed);
+        let may_wait =
+            has_room && results.iter().all(|(_, result)| *result == LogResult::Committed);
         self.0.extend(results.into_iter().map(|(ticket, result)| pb::Verdict {
             ticket,
             accepted: result == LogResult::Committed,

@@ -41,8 +41,14 @@ impl PeerService {
 
     fn hello_before_raft(&self, request: &pb::HelloRequest) -> Result<pb::HelloResponse, Status> {
         let answer = match self.gate.reply().ok_or_else(not_started)? {
-            Reply::Empty(birth) => pb::HelloResponse { birth: birth.get(), ..pb::HelloResponse::default() },
-            _ => pb::HelloResponse { begun: true, has_lost_log: true, ..pb::HelloResponse::default() },
+            Reply::Empty(birth) => {
+                pb::HelloResponse { birth: birth.get(), ..pb::HelloResponse::default() }
+            }
+            _ => pb::HelloResponse {
+                begun: true,
+                has_lost_log: true,
+                ..pb::HelloResponse::default()
+            },
         };
         if request.from != 0 && !self.config.is_first_member(request.from) {
             self.gate.record_caller(&request.peer_address);
@@ -61,15 +67,24 @@ impl Peer for PeerService {
     type ForwardStream = ForwardStream;
     type ReadIndexStream = ReadIndexStream;
 
-    async fn append(&self, request: Request<Streaming<pb::AppendRequest>>) -> Result<Response<AppendStream>, Status> {
+    async fn append(
+        &self,
+        request: Request<Streaming<pb::AppendRequest>>,
+    ) -> Result<Response<AppendStream>, Status> {
         self.follower()?.append(request).await
     }
 
-    async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
+    async fn vote(
+        &self,
+        request: Request<pb::VoteRequest>,
+    ) -> Result<Response<pb::VoteResponse>, Status> {
         self.follower()?.vote(request).await
     }
 
-    async fn pre_vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
+    async fn pre_vote(
+        &self,
+        request: Request<pb::VoteRequest>,
+    ) -> Result<Response<pb::VoteResponse>, Status> {
         self.handlers()?.pre_vote(request).await
     }
 
@@ -108,11 +123,17 @@ impl Peer for PeerService {
         self.handlers()?.read_index(request).await
     }
 
-    async fn leases(&self, request: Request<pb::LeasesRequest>) -> Result<Response<pb::LeasesResponse>, Status> {
+    async fn leases(
+        &self,
+        request: Request<pb::LeasesRequest>,
+    ) -> Result<Response<pb::LeasesResponse>, Status> {
         self.handlers()?.leases(request).await
     }
 
-    async fn check_key(&self, request: Request<pb::CheckKeyRequest>) -> Result<Response<pb::CheckKeyResponse>, Status> {
+    async fn check_key(
+        &self,
+        request: Request<pb::CheckKeyRequest>,
+    ) -> Result<Response<pb::CheckKeyResponse>, Status> {
         self.handlers()?.check_key(&request)
     }
 
@@ -123,7 +144,10 @@ impl Peer for PeerService {
         self.handlers()?.deadlines(request).await
     }
 
-    async fn hello(&self, request: Request<pb::HelloRequest>) -> Result<Response<pb::HelloResponse>, Status> {
+    async fn hello(
+        &self,
+        request: Request<pb::HelloRequest>,
+    ) -> Result<Response<pb::HelloResponse>, Status> {
         let caller = PeerIdentity::of(&request);
         let request = request.into_inner();
         check_cluster(&self.cluster, request.protocol, &request.cluster)?;
@@ -133,14 +157,20 @@ impl Peer for PeerService {
         }
     }
 
-    async fn enlist(&self, request: Request<pb::EnlistRequest>) -> Result<Response<pb::EnlistResponse>, Status> {
+    async fn enlist(
+        &self,
+        request: Request<pb::EnlistRequest>,
+    ) -> Result<Response<pb::EnlistResponse>, Status> {
         let caller = PeerIdentity::of(&request);
         let request = request.into_inner();
         check_cluster(&self.cluster, request.protocol, &request.cluster)?;
         self.handlers()?.enlist(request, caller).await.map(Response::new)
     }
 
-    async fn compare(&self, request: Request<pb::CompareRequest>) -> Result<Response<pb::CompareResponse>, Status> {
+    async fn compare(
+        &self,
+        request: Request<pb::CompareRequest>,
+    ) -> Result<Response<pb::CompareResponse>, Status> {
         self.handlers.get().ok_or_else(not_started)?.compare(request).await
     }
 

@@ -81,7 +81,10 @@ impl PeerHandlers {
         Ok(Response::new(append::answers(self.append.clone(), request)))
     }
 
-    pub(crate) async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
+    pub(crate) async fn vote(
+        &self,
+        request: Request<pb::VoteRequest>,
+    ) -> Result<Response<pb::VoteResponse>, Status> {
         let from = self.sender(&request, request.get_ref().header.as_ref())?;
         let request = request.into_inner();
         let answer = self.voter.vote(convert::vote_request_from_pb(&request)?).await?;
@@ -139,7 +142,11 @@ impl PeerHandlers {
             }));
         }
         let held = self.snapshots.offer(offer.meta.as_ref()).await?;
-        Ok(Response::new(pb::SnapshotProgress { header, held, vote: Some(convert::vote_to_pb(&vote)) }))
+        Ok(Response::new(pb::SnapshotProgress {
+            header,
+            held,
+            vote: Some(convert::vote_to_pb(&vote)),
+        }))
     }
 
     pub(crate) async fn install_snapshot(
@@ -148,9 +155,13 @@ impl PeerHandlers {
     ) -> Result<Response<pb::SnapshotInstalled>, Status> {
         let headers = self.headers().of_call(&request);
         let (from, vote, snapshot) = self.snapshots.receive(&headers, request.into_inner()).await?;
-        let installed = self.raft().install_full_snapshot(vote, snapshot).await.map_err(raft_stopped)?;
+        let installed =
+            self.raft().install_full_snapshot(vote, snapshot).await.map_err(raft_stopped)?;
         let header = self.headers().to(from);
-        Ok(Response::new(pb::SnapshotInstalled { header, vote: Some(convert::vote_to_pb(&installed.vote)) }))
+        Ok(Response::new(pb::SnapshotInstalled {
+            header,
+            vote: Some(convert::vote_to_pb(&installed.vote)),
+        }))
     }
 
     pub(crate) async fn forward(
@@ -174,10 +185,13 @@ impl PeerHandlers {
             headers: self.headers().of_call(&request),
             queue: self.read_index.clone(),
         });
-        let answers = stream::try_unfold((request.into_inner(), handler), |(mut requests, handler)| async move {
-            let Some(request) = requests.message().await? else { return Ok(None) };
-            Ok(Some((handler.answer(request).await?, (requests, handler))))
-        });
+        let answers = stream::try_unfold(
+            (request.into_inner(), handler),
+            |(mut requests, handler)| async move {
+                let Some(request) = requests.message().await? else { return Ok(None) };
+                Ok(Some((handler.answer(request).await?, (requests, handler))))
+            },
+        );
         Ok(Response::new(answers.boxed()))
     }
 
@@ -191,7 +205,10 @@ impl PeerHandlers {
         let renewed = lease_times(&self.leases, request.renew, true, timeout);
         let asked = lease_times(&self.leases, request.ask, false, timeout);
         let (Some(renewed), Some(asked)) = tokio::join!(renewed, asked) else {
-            return Ok(Response::new(pb::LeasesResponse { header, ..pb::LeasesResponse::default() }));
+            return Ok(Response::new(pb::LeasesResponse {
+                header,
+                ..pb::LeasesResponse::default()
+            }));
         };
         Ok(Response::new(pb::LeasesResponse { header, confirmed: true, renewed, asked }))
     }
@@ -215,20 +232,33 @@ impl PeerHandlers {
         Ok(Response::new(pb::DeadlinesResponse { header, accepted: is_applied && follows, copy }))
     }
 
-    pub(crate) fn hello(&self, request: &pb::HelloRequest, caller: Option<&PeerIdentity>) -> pb::HelloResponse {
+    pub(crate) fn hello(
+        &self,
+        request: &pb::HelloRequest,
+        caller: Option<&PeerIdentity>,
+    ) -> pb::HelloResponse {
         let (from, addresses) = (request.from, &self.admin.peers.addresses);
         let (id, removed) = (self.headers().id, self.headers().removed_ids.contains(from));
         if let Some(caller) = caller.filter(|caller| !caller.validity.is_valid()) {
             self.headers().revocations.hear_return(&caller.certificate, from);
             // Enough for a removed master to end, or to ask for an id and be told why it gets none.
-            return pb::HelloResponse { formed: true, begun: true, removed, id, ..pb::HelloResponse::default() };
+            return pb::HelloResponse {
+                formed: true,
+                begun: true,
+                removed,
+                id,
+                ..pb::HelloResponse::default()
+            };
         }
         // A member without data says hello under an id that is not its own any longer, so it is answered all the same.
-        let is_genuine = caller.is_none_or(|caller| caller.check(from, &self.headers().revocations).is_ok());
+        let is_genuine =
+            caller.is_none_or(|caller| caller.check(from, &self.headers().revocations).is_ok());
         if is_genuine && from != id && !removed {
             let seen = caller.and_then(|caller| address_from(caller.ip?, &request.peer_address));
             // What the member itself reports comes last, and is tried first.
-            seen.iter().chain([&request.peer_address]).for_each(|address| addresses.report(from, address));
+            seen.iter()
+                .chain([&request.peer_address])
+                .for_each(|address| addresses.report(from, address));
         }
         let metrics = self.raft().metrics().borrow_watched().clone();
         let (from, logs) = (request.from, &self.admin.peers.stored_logs);
@@ -237,16 +267,20 @@ impl PeerHandlers {
         let stored = logs.stored(from);
         if is_genuine && (1..stored.entries).contains(&request.entries) {
             logs.set_rolled_back(from);
-            self.admin
-                .peers
-                .log_refusal(from, &format!("member {from} rejoins with a new id: its disk went back in time"));
+            self.admin.peers.log_refusal(
+                from,
+                &format!("member {from} rejoins with a new id: its disk went back in time"),
+            );
         }
         let membership = metrics.membership_config.membership();
         if from != 0 && from != id && !removed && membership.get_node(&from).is_none() {
             self.append.member.gate.record_caller(&request.peer_address);
         }
-        let masters = facts::masters(membership, id, addresses).into_iter().filter(|(master, _)| master.get() != from);
-        let is_committed = metrics.committed_membership_config.membership().nodes().next().is_some();
+        let masters = facts::masters(membership, id, addresses)
+            .into_iter()
+            .filter(|(master, _)| master.get() != from);
+        let is_committed =
+            metrics.committed_membership_config.membership().nodes().next().is_some();
         pb::HelloResponse {
             birth: self.birth,
             formed: is_committed || !self.is_first_member,
@@ -258,12 +292,27 @@ impl PeerHandlers {
             stored: stored.entries,
             stored_by: Some(convert::ballot_to_pb(stored.leader)),
             vote: Some(convert::vote_to_pb(&metrics.vote)),
-            last: self.raft().data_metrics().borrow_watched().last_log.as_ref().map(convert::log_id_to_pb),
-            masters: masters.map(|(id, address)| pb::PeerAddress { id: id.get(), address }).collect(),
+            last: self
+                .raft()
+                .data_metrics()
+                .borrow_watched()
+                .last_log
+                .as_ref()
+                .map(convert::log_id_to_pb),
+            masters: masters
+                .map(|(id, address)| pb::PeerAddress { id: id.get(), address })
+                .collect(),
             founder_birth: self.headers().founder_birth(from),
             id,
-            names: membership.nodes().map(|(id, known)| pb::MemberName { id: *id, name: known.name.clone() }).collect(),
-            others: addresses.reached().into_iter().map(|(id, address)| pb::PeerAddress { id, address }).collect(),
+            names: membership
+                .nodes()
+                .map(|(id, known)| pb::MemberName { id: *id, name: known.name.clone() })
+                .collect(),
+            others: addresses
+                .reached()
+                .into_iter()
+                .map(|(id, address)| pb::PeerAddress { id, address })
+                .collect(),
         }
     }
 
@@ -279,7 +328,9 @@ impl PeerHandlers {
         let not_yet = |e: AdminError| pb::EnlistResponse { id: 0, refusal: e.to_string() };
         if let Some(PeerIdentity { certificate, is_named, .. }) = caller {
             let (own, name) = (&certificate.user, &member.name);
-            if (is_named && own != name) || !certificate.is_for_kind(member.kind == MemberKind::Replica) {
+            if (is_named && own != name)
+                || !certificate.is_for_kind(member.kind == MemberKind::Replica)
+            {
                 let why = format!("the certificate of {own} is not that of a member like {name}");
                 return Err(Status::permission_denied(why));
             }
@@ -301,7 +352,12 @@ impl PeerHandlers {
         let request = request.into_inner();
         let gate = &self.append.member.gate;
         let logs = &self.admin.peers.stored_logs;
-        logs.update(request.logs.iter().map(|log| (log.id, convert::position_from_pb(log.entries, log.stored_by))));
+        logs.update(
+            request
+                .logs
+                .iter()
+                .map(|log| (log.id, convert::position_from_pb(log.entries, log.stored_by))),
+        );
         // A disk can go back in time under a running process, as in a VM that is resumed from a snapshot.
         let stored = logs.stored(self.headers().id);
         if self.responder.applied.borrow().index + 1 < stored.entries {
@@ -321,13 +377,19 @@ impl PeerHandlers {
     ) -> Result<Response<pb::AdministerResponse>, Status> {
         let header = self.headers().to(self.sender(&request, request.get_ref().header.as_ref())?);
         let request = request.into_inner();
-        let order = request.order.ok_or_else(|| Status::invalid_argument("the admin request is empty"))?;
+        let order =
+            request.order.ok_or_else(|| Status::invalid_argument("the admin request is empty"))?;
         let result = Some(self.admin.handler.handle(order).await);
         Ok(Response::new(pb::AdministerResponse { header, result }))
     }
 }
 
-async fn lease_times(leases: &LeaseQueue, ids: Vec<i64>, renew: bool, timeout: Duration) -> Option<Vec<pb::LeaseTime>> {
+async fn lease_times(
+    leases: &LeaseQueue,
+    ids: Vec<i64>,
+    renew: bool,
+    timeout: Duration,
+) -> Option<Vec<pb::LeaseTime>> {
     if ids.is_empty() {
         return Some(Vec::new());
     }

@@ -56,9 +56,15 @@ impl ServerCertificate {
 
     fn latest(&mut self) -> Handshake {
         if self.source.has_changed().unwrap_or(false) {
-            match Handshake::new(&self.source.borrow_and_update(), &self.name, self.handshake.revocations.clone()) {
+            match Handshake::new(
+                &self.source.borrow_and_update(),
+                &self.name,
+                self.handshake.revocations.clone(),
+            ) {
                 Ok(handshake) => self.handshake = handshake,
-                Err(e) => tracing::error!("the new peer certificate is not usable, the old one stays: {e}"),
+                Err(e) => tracing::error!(
+                    "the new peer certificate is not usable, the old one stays: {e}"
+                ),
             }
         }
         self.handshake.clone()
@@ -93,7 +99,9 @@ impl Handshake {
         socket::set_options(&socket)?;
         // The caller knows how much it has sent, so it decides when a connection has stalled.
         socket::set_user_timeout(&socket, PING_TIME)?;
-        let stream = TlsAcceptor::from(self.config).accept(BufReader::with_capacity(READ_BYTES, socket)).await?;
+        let stream = TlsAcceptor::from(self.config)
+            .accept(BufReader::with_capacity(READ_BYTES, socket))
+            .await?;
         let certificate = Arc::new(tls::peer_certificate(stream.get_ref().1)?);
         let (stream, validity) = self.revocations.guard(stream, &certificate);
         let is_named = self.is_named && certificate.key_hash != self.own.key_hash;
@@ -133,7 +141,11 @@ impl AsyncRead for PeerStream {
 }
 
 impl AsyncWrite for PeerStream {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
@@ -177,11 +189,17 @@ impl PeerListener {
         let (connected, incoming) = mpsc::unbounded_channel();
         match self {
             Self::Tls(listener, certificate) => {
-                serve(tokio::spawn(accept(listener, certificate, connected)), incoming, service, closed);
+                serve(
+                    tokio::spawn(accept(listener, certificate, connected)),
+                    incoming,
+                    service,
+                    closed,
+                );
             }
             Self::External(transport) => {
                 // An error: this member stops.
-                let admit = move |stream| drop(connected.send(Ok(PeerStream { stream, identity: None })));
+                let admit =
+                    move |stream| drop(connected.send(Ok(PeerStream { stream, identity: None })));
                 serve(tokio::spawn(transport.listen(Arc::new(admit))), incoming, service, closed);
             }
             Self::Environment(environment) => environment.listen(Arc::new(move |request| {

@@ -18,9 +18,15 @@ pub(crate) struct ReadIndexHandler {
 }
 
 impl ReadIndexHandler {
-    pub(crate) async fn answer(&self, request: pb::ReadIndexRequest) -> Result<pb::ReadIndexResponse, Status> {
+    pub(crate) async fn answer(
+        &self,
+        request: pb::ReadIndexRequest,
+    ) -> Result<pb::ReadIndexResponse, Status> {
         let from = self.headers.check(request.header.as_ref())?;
-        let refusal = pb::ReadIndexResponse { header: self.headers.to(from), ..pb::ReadIndexResponse::default() };
+        let refusal = pb::ReadIndexResponse {
+            header: self.headers.to(from),
+            ..pb::ReadIndexResponse::default()
+        };
         let Some(standing) = self.standings.current().await else { return Ok(refusal) };
         // Releases before 0.2 send no vote.
         let leader = convert::vote_from_pb(request.vote.as_ref()).ok().map(|vote| vote.leader_id);
@@ -31,9 +37,16 @@ impl ReadIndexHandler {
             Some(index) => Some(index),
             None => {
                 let timeout = Duration::from_millis(u64::from(request.timeout_ms));
-                tokio::time::timeout(timeout, self.queue.request(true)).await.ok().and_then(Result::ok)
+                tokio::time::timeout(timeout, self.queue.request(true))
+                    .await
+                    .ok()
+                    .and_then(Result::ok)
             }
         };
-        Ok(pb::ReadIndexResponse { confirmed: index.is_some(), index: index.unwrap_or_default(), ..refusal })
+        Ok(pb::ReadIndexResponse {
+            confirmed: index.is_some(),
+            index: index.unwrap_or_default(),
+            ..refusal
+        })
     }
 }

@@ -22,7 +22,9 @@ impl ApplyBacklog {
     /// Waits until the log may take more entries. That needs no further entry or message, because only committed entries count.
     pub(crate) async fn wait_for_room(&mut self) {
         let committed = *self.committed.borrow();
-        let has_room = |applied: &AppliedState| self.size.bytes_between(Some(applied.index), committed) <= BYTES_MAX;
+        let has_room = |applied: &AppliedState| {
+            self.size.bytes_between(Some(applied.index), committed) <= BYTES_MAX
+        };
         // An error: the member stops.
         drop(self.applied.wait_for(has_room).await);
     }
@@ -41,9 +43,18 @@ mod tests {
         for (index, committed, has_room) in
             [(0, None, true), (1, Some(5), true), (1, Some(6), false), (9, Some(6), true)]
         {
-            let (_applier, applied) = watch::channel(AppliedState { index, ..AppliedState::default() });
-            let mut backlog = ApplyBacklog { size: size.clone(), committed: watch::channel(committed).1, applied };
-            assert_eq!(backlog.wait_for_room().now_or_never().is_some(), has_room, "{index} {committed:?}");
+            let (_applier, applied) =
+                watch::channel(AppliedState { index, ..AppliedState::default() });
+            let mut backlog = ApplyBacklog {
+                size: size.clone(),
+                committed: watch::channel(committed).1,
+                applied,
+            };
+            assert_eq!(
+                backlog.wait_for_room().now_or_never().is_some(),
+                has_room,
+                "{index} {committed:?}"
+            );
         }
     }
 }

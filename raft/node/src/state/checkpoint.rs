@@ -99,7 +99,12 @@ impl Checkpoint {
 
     /// The applied position of a received checkpoint.
     pub(crate) fn position(&self) -> io::Result<Option<SnapshotMeta>> {
-        self.0.examined.lock().as_ref().map(|examined| decode_applied(examined.applied())).transpose()
+        self.0
+            .examined
+            .lock()
+            .as_ref()
+            .map(|examined| decode_applied(examined.applied()))
+            .transpose()
     }
 
     /// The state of a received checkpoint. It can be taken once.
@@ -158,7 +163,8 @@ impl Checkpoints {
         let mut complete: Vec<(u64, PathBuf)> = Vec::new();
         for entry in fs::read_dir(folder)? {
             let path = entry?.path();
-            let index = path.file_name().and_then(|n| n.to_str()).and_then(|n| n.strip_prefix("snapshot-"));
+            let index =
+                path.file_name().and_then(|n| n.to_str()).and_then(|n| n.strip_prefix("snapshot-"));
             match index.and_then(|index| index.parse().ok()) {
                 Some(index) => complete.push((index, path)),
                 None => fs::remove_dir_all(&path)?,
@@ -186,7 +192,8 @@ impl Checkpoints {
     pub(crate) async fn current(&self) -> io::Result<Option<Snapshot>> {
         let latest = self.latest.lock().clone();
         let index = |id: Option<LogId>| id.map(|id| id.index);
-        let is_usable = latest.as_ref().and_then(|(meta, _)| index(meta.last_log_id)) >= index(*self.purged.borrow());
+        let is_usable = latest.as_ref().and_then(|(meta, _)| index(meta.last_log_id))
+            >= index(*self.purged.borrow());
         if is_usable {
             return Ok(latest.map(|(meta, snapshot)| Snapshot { meta, snapshot }));
         }
@@ -241,8 +248,15 @@ impl Checkpoints {
 
 /// Opens a checkpoint of an earlier run. One that cannot be read is removed: the state itself was read without errors
 /// before, and another checkpoint can be made of it.
-fn open_checkpoint(storage: &dyn StateStorage, path: PathBuf) -> io::Result<Option<(SnapshotMeta, Checkpoint)>> {
-    match storage.inspect(&path).map_err(io::Error::from).and_then(|applied| decode_applied(&applied)) {
+fn open_checkpoint(
+    storage: &dyn StateStorage,
+    path: PathBuf,
+) -> io::Result<Option<(SnapshotMeta, Checkpoint)>> {
+    match storage
+        .inspect(&path)
+        .map_err(io::Error::from)
+        .and_then(|applied| decode_applied(&applied))
+    {
         Ok(meta) => Ok(Some((meta, Checkpoint::at(path)))),
         Err(e) => {
             tracing::warn!("the snapshot {} cannot be read and is removed: {e}", path.display());
@@ -288,7 +302,8 @@ mod tests {
     impl Disk {
         fn new() -> Self {
             let folder = tempfile::tempdir().expect("a folder");
-            let (store, ..) = StateStore::open(&folder.path().join("state"), Arc::new(TestKeyring)).expect("a state");
+            let (store, ..) = StateStore::open(&folder.path().join("state"), Arc::new(TestKeyring))
+                .expect("a state");
             Self { folder, store: Arc::new(store), purged: watch::Sender::new(None) }
         }
 
@@ -300,7 +315,8 @@ mod tests {
         /// Opens the checkpoints as a start does.
         fn open(&self) -> Checkpoints {
             let folder = self.folder.path().join("snapshots");
-            Checkpoints::open(&folder, self.store.clone(), self.purged.subscribe(), Arc::default()).expect("snapshots")
+            Checkpoints::open(&folder, self.store.clone(), self.purged.subscribe(), Arc::default())
+                .expect("snapshots")
         }
     }
 
@@ -324,14 +340,18 @@ mod tests {
 
     #[test]
     fn a_replaced_checkpoint_is_removed_on_another_thread() {
-        let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build().expect("a runtime");
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .max_blocking_threads(1)
+            .build()
+            .expect("a runtime");
         runtime.block_on(async {
             let disk = Disk::new();
             let checkpoints = disk.open();
             let old = checkpoints.build().await.expect("a snapshot").snapshot;
             disk.apply(5);
             checkpoints.build().await.expect("a snapshot");
-            let there = || fs::read_dir(disk.folder.path().join("snapshots")).expect("a folder").count();
+            let there =
+                || fs::read_dir(disk.folder.path().join("snapshots")).expect("a folder").count();
             let (release, released) = std::sync::mpsc::channel::<()>();
             tokio::task::spawn_blocking(move || released.recv());
             drop(old);

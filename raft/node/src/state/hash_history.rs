@@ -54,7 +54,10 @@ mod tests {
         for index in [3, 4, 7] {
             history.push(index, u128::from(index) * 10);
         }
-        assert_eq!((history.latest(), history.at(4), history.at(5)), (Some((7, 70)), Some(40), None));
+        assert_eq!(
+            (history.latest(), history.at(4), history.at(5)),
+            (Some((7, 70)), Some(40), None)
+        );
         history.reset(9, 1);
         assert_eq!((history.at(7), history.at(9)), (None, Some(1)));
     }

@@ -15,8 +15,8 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use raft_log::{StateStore, codec};
 use raft_state::{
-    Action, ApplyResult, ClusterSetting, Command, CommandId, Event, Keyring, Outcome, Refusal, Revision,
-    SequencedCommand, State, WatchCache,
+    Action, ApplyResult, ClusterSetting, Command, CommandId, Event, Keyring, Outcome, Refusal,
+    Revision, SequencedCommand, State, WatchCache,
 };
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
@@ -119,13 +119,26 @@ pub(crate) fn open(
     keyring: Arc<dyn Keyring>,
     listeners: ApplyListeners,
 ) -> io::Result<OpenedState> {
-    let ApplyListeners { metrics, pending, removed_ids, revocations, hash_history, fence, environment, is_skipped } =
-        listeners;
+    let ApplyListeners {
+        metrics,
+        pending,
+        removed_ids,
+        revocations,
+        hash_history,
+        fence,
+        environment,
+        is_skipped,
+    } = listeners;
     let (storage, state, applied) = loaded;
     let (fence_of_reads, fence_of_pruner) = (fence.clone(), fence.clone());
     storage.on_unreadable(Box::new(move |error| fence_of_reads.unreadable(error)));
     let position = decode_applied(&applied)?;
-    let checkpoints = Checkpoints::open(&folder.join("snapshots"), storage.clone(), disk.purged(), metrics.clone())?;
+    let checkpoints = Checkpoints::open(
+        &folder.join("snapshots"),
+        storage.clone(),
+        disk.purged(),
+        metrics.clone(),
+    )?;
     let checkpoints = Arc::new(checkpoints);
     let snapshot = state.snapshot();
     let (reader, watch_cache) = StateReader::new(snapshot, storage.clone(), keyring);
@@ -157,7 +170,9 @@ pub(crate) fn open(
     applier.reset_hash_history();
     applier.report_state();
     let mut applier = Some(applier);
-    let (jobs, thread) = Worker::start("apply", move |jobs| drop(applier.take_if(|applier| !applier.run_jobs(jobs))))?;
+    let (jobs, thread) = Worker::start("apply", move |jobs| {
+        drop(applier.take_if(|applier| !applier.run_jobs(jobs)))
+    })?;
     let machine = StateMachine {
         jobs,
         checkpoints,
@@ -232,10 +247,16 @@ impl Applier {
             bytes += applied.events.iter().map(Event::size_bytes).sum::<usize>();
             // As seldom as memory allows: after each snapshot that readers hold, the next writes copy the parts of the maps
             // that they change.
-            if run.peek().is_some() && bytes < UNPUBLISHED_BYTES_MAX && applied.delta.bulk_deletions.is_empty() {
+            if run.peek().is_some()
+                && bytes < UNPUBLISHED_BYTES_MAX
+                && applied.delta.bulk_deletions.is_empty()
+            {
                 events.append(&mut applied.events);
             } else {
-                self.publish(events.drain(..).chain(applied.take_events()), std::mem::take(&mut done));
+                self.publish(
+                    events.drain(..).chain(applied.take_events()),
+                    std::mem::take(&mut done),
+                );
                 bytes = 0;
             }
         }
@@ -272,10 +293,16 @@ impl Applier {
         let mut membership = None;
         match entry.payload {
             Payload::Blank => {}
-            Payload::Membership(changed) => membership = Some(StoredMembership::new(Some(entry.log_id), changed)),
+            Payload::Membership(changed) => {
+                membership = Some(StoredMembership::new(Some(entry.log_id), changed))
+            }
             Payload::Normal(commands) => {
-                let parts = payload::split(commands.0)
-                    .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "an entry is not a list of proposals"))?;
+                let parts = payload::split(commands.0).ok_or_else(|| {
+                    io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        "an entry is not a list of proposals",
+                    )
+                })?;
                 for part in parts {
                     let stamped: Vec<SequencedCommand> = codec::decode("a proposal", &part)?;
                     proposals.push(stamped);
@@ -295,7 +322,9 @@ impl Applier {
         let mut applied = self.state.apply_for(&commands, &|id| id.boot == boot);
         self.check_decrypted(&commands, &applied.outcomes)?;
         if let Some(membership) = &membership {
-            let ids = |m: &StoredMembership| m.membership().nodes().map(|(id, _)| *id).collect::<Vec<_>>();
+            let ids = |m: &StoredMembership| {
+                m.membership().nodes().map(|(id, _)| *id).collect::<Vec<_>>()
+            };
             self.state.membership_changed(
                 &ids(&self.position.borrow().last_membership),
                 &ids(membership),
@@ -309,7 +338,8 @@ impl Applier {
                 position.last_membership = membership;
             }
         });
-        let applied_position = encode_applied(&entry.log_id, &self.position.borrow().last_membership);
+        let applied_position =
+            encode_applied(&entry.log_id, &self.position.borrow().last_membership);
         self.storage.write(&applied.delta, &applied_position)?;
         if let Some((_, to)) = applied.delta.compacted {
             self.to_compact = Some(to);
@@ -321,22 +351,31 @@ impl Applier {
         self.hash_history.push(entry.log_id.index, self.hash());
         self.report(&entry.log_id, Some((&commands, &applied)));
         let mut outcomes = std::mem::take(&mut applied.outcomes).into_iter();
-        let proposals = ids.into_iter().map(|(id, count)| (id, outcomes.by_ref().take(count).collect()));
+        let proposals =
+            ids.into_iter().map(|(id, count)| (id, outcomes.by_ref().take(count).collect()));
         done.extend(proposals.filter(|(id, _)| id.boot == boot));
         Ok(applied)
     }
 
     /// Fails if a write was refused because this member lacks its key. Members with the key have applied it, so this member must
     /// neither store nor publish the entry. It applies the entry again when it starts with the right key.
-    fn check_decrypted(&self, commands: &[SequencedCommand], outcomes: &[Outcome]) -> Result<(), raft_log::Error> {
+    fn check_decrypted(
+        &self,
+        commands: &[SequencedCommand],
+        outcomes: &[Outcome],
+    ) -> Result<(), raft_log::Error> {
         let all = commands.iter().zip(outcomes);
-        let refused = all.filter(|(_, outcome)| matches!(outcome, Outcome::Refused(Refusal::NotDecryptable)));
+        let refused =
+            all.filter(|(_, outcome)| matches!(outcome, Outcome::Refused(Refusal::NotDecryptable)));
         for write in refused.flat_map(|(sequenced, _)| sequenced.command.object_writes()) {
             // A malformed value has the same refusal, on every member.
-            if let Action::Put(raft_state::Payload::Sealed { key_id, nonce, ciphertext, .. }) = &write.action
+            if let Action::Put(raft_state::Payload::Sealed { key_id, nonce, ciphertext, .. }) =
+                &write.action
                 && self.state.keyring().open(&write.key, *key_id, nonce, ciphertext).is_none()
             {
-                return Err(raft_log::Error::WrongKey { revision: self.state.snapshot().revision() + 1 });
+                return Err(raft_log::Error::WrongKey {
+                    revision: self.state.snapshot().revision() + 1,
+                });
             }
         }
         Ok(())
@@ -344,7 +383,8 @@ impl Applier {
 
     /// Deletes compacted versions from the disk, on a thread of its own; and expired history that a crash has left.
     fn compact(&self, to: Revision) {
-        let (storage, metrics, fence) = (self.storage.clone(), self.metrics.clone(), self.fence.clone());
+        let (storage, metrics, fence) =
+            (self.storage.clone(), self.metrics.clone(), self.fence.clone());
         let spawned = spawn_thread("compact", move || {
             let started = Instant::now();
             match storage.compact(to).and_then(|()| storage.prune_history(false)) {
@@ -360,8 +400,9 @@ impl Applier {
 
     fn install(&mut self, checkpoint: Checkpoint) -> io::Result<()> {
         let started = Instant::now();
-        let examined =
-            checkpoint.take_verified().ok_or_else(|| io::Error::other("the snapshot has not been verified"))?;
+        let examined = checkpoint
+            .take_verified()
+            .ok_or_else(|| io::Error::other("the snapshot has not been verified"))?;
         let (state, applied) = self.storage.install(checkpoint.path(), examined)?;
         let position = decode_applied(&applied)?;
         self.membership_hash = membership_hash(&position.last_membership);
@@ -403,14 +444,21 @@ impl Applier {
     fn report(&self, id: &LogId, entry: Option<(&[SequencedCommand], &ApplyResult)>) {
         if let Some(environment) = &self.environment {
             let leader = (id.leader_id.term, id.leader_id.node_id);
-            environment.applied(AppliedEntry { index: id.index + 1, leader, entry, after: &self.state.snapshot() });
+            environment.applied(AppliedEntry {
+                index: id.index + 1,
+                leader,
+                entry,
+                after: &self.state.snapshot(),
+            });
         }
     }
 
     /// Tells the revocations who the members of a loaded or installed state are: some may have been removed earlier.
     fn publish_members(&self) {
         let position = self.position.borrow();
-        self.revocations.learn(position.last_membership.membership().nodes().map(|(id, known)| (*id, &*known.name)));
+        self.revocations.learn(
+            position.last_membership.membership().nodes().map(|(id, known)| (*id, &*known.name)),
+        );
     }
 
     fn publish_position(&self) {
@@ -494,7 +542,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         // A new leader and a change of members wait for openraft's applied index.
         if has_only_commands {
             // No commit is known while a start applies the log again.
-            let next_commit = self.committed.wait_for(|committed| committed.is_none() || *committed > last);
+            let next_commit =
+                self.committed.wait_for(|committed| committed.is_none() || *committed > last);
             drop(tokio::time::timeout(LOOK_AFTER, next_commit).await);
         }
         let may_go_on = has_only_commands && *self.committed.borrow() > last;
@@ -511,14 +560,20 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         SnapshotBuilder { checkpoints: self.checkpoints.clone() }
     }
 
-    async fn install_snapshot(&mut self, _meta: &SnapshotMeta, snapshot: Checkpoint) -> Result<(), io::Error> {
+    async fn install_snapshot(
+        &mut self,
+        _meta: &SnapshotMeta,
+        snapshot: Checkpoint,
+    ) -> Result<(), io::Error> {
         self.wait_for_applies(0).await?;
         let (done, installed) = oneshot::channel();
         self.jobs.submit(Job { task: Task::Install(snapshot), done });
         installed.await.map_err(|_| thread_is_gone())?
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, Checkpoint>>, io::Error> {
+    async fn get_current_snapshot(
+        &mut self,
+    ) -> Result<Option<SnapshotOf<TypeConfig, Checkpoint>>, io::Error> {
         self.checkpoints.current().await
     }
 }

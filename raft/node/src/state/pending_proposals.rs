@@ -88,13 +88,15 @@ impl PendingProposals {
             let mut table = self.table.lock();
             let first = table.next;
             table.next += count as u64;
-            let low_water = table.waiting.first_key_value().map_or(first, |(lowest, _)| *lowest) - 1;
+            let low_water =
+                table.waiting.first_key_value().map_or(first, |(lowest, _)| *lowest) - 1;
             // Added before it is encoded, so that the low-water mark of no later proposal passes it.
             let encoded = Bytes::new();
             let done = Some(done).filter(|_| !table.closed);
-            table
-                .waiting
-                .insert(first, PendingProposal { commands: count, feature, encoded, trace, attempts: 0, done });
+            table.waiting.insert(
+                first,
+                PendingProposal { commands: count, feature, encoded, trace, attempts: 0, done },
+            );
             ProposalIds { boot: self.boot_id, first, low_water }
         };
         let encoded = match encode(ids, commands) {
@@ -193,7 +195,11 @@ impl PendingProposals {
     }
 
     /// As [`PendingProposals::complete`], when `first` is the id of one of this member's proposals.
-    pub(crate) fn complete_applied(&self, first: CommandId, outcomes: impl FnOnce() -> Vec<Outcome>) {
+    pub(crate) fn complete_applied(
+        &self,
+        first: CommandId,
+        outcomes: impl FnOnce() -> Vec<Outcome>,
+    ) {
         if first.boot == self.boot_id {
             self.complete(first.sequence, outcomes());
         }
@@ -255,20 +261,28 @@ mod tests {
             refused(first);
         };
         check("sent twice, refused once", &again, true);
-        check("applied", &|first| pending.complete(first, vec![Outcome::Compacted { revision: 1 }]), true);
+        check(
+            "applied",
+            &|first| pending.complete(first, vec![Outcome::Compacted { revision: 1 }]),
+            true,
+        );
     }
 
     #[tokio::test(start_paused = true)]
     async fn newer_formats_wait_for_a_recently_confirmed_level() {
         let pending = PendingProposals::new(7);
-        let encode = |ids, commands: &[Command]| Ok::<_, Infallible>(proposal::encode(ids, commands));
-        let (first, _outcomes) = pending.add(&[Command::Objects(Vec::new())], None, encode).expect("infallible");
+        let encode =
+            |ids, commands: &[Command]| Ok::<_, Infallible>(proposal::encode(ids, commands));
+        let (first, _outcomes) =
+            pending.add(&[Command::Objects(Vec::new())], None, encode).expect("infallible");
         pending.confirm_level(5);
         let (original, _) = pending.encoded(first).expect("a confirmed level");
         tokio::time::advance(LEVEL_VALID_FOR).await;
         assert!(pending.encoded(first).is_none());
         pending.confirm_level(2);
-        tokio::time::timeout(LEVEL_VALID_FOR, pending.skipped()).await.expect("the router is woken");
+        tokio::time::timeout(LEVEL_VALID_FOR, pending.skipped())
+            .await
+            .expect("the router is woken");
         assert_ne!(pending.encoded(first).expect("a confirmed level").0, original);
     }
 
@@ -277,9 +291,13 @@ mod tests {
         let pending = PendingProposals::new(7);
         let (early, mut outcomes) = add(&pending, 1);
         pending.close();
-        assert!(outcomes.try_recv().is_err_and(|error| error == oneshot::error::TryRecvError::Closed));
+        assert!(
+            outcomes.try_recv().is_err_and(|error| error == oneshot::error::TryRecvError::Closed)
+        );
         let (late, mut outcomes) = add(&pending, 1);
-        assert!(outcomes.try_recv().is_err_and(|error| error == oneshot::error::TryRecvError::Closed));
+        assert!(
+            outcomes.try_recv().is_err_and(|error| error == oneshot::error::TryRecvError::Closed)
+        );
         for ids in [early, late] {
             assert!(!pending.begin_attempt(ids.first) && !pending.remove(ids.first));
         }
@@ -289,10 +307,13 @@ mod tests {
     fn only_this_boots_proposals_get_outcomes() {
         let pending = PendingProposals::new(7);
         let (ids, mut outcomes) = add(&pending, 1);
-        pending.complete_applied(CommandId { boot: 8, sequence: ids.first }, || unreachable!("another boot"));
+        pending.complete_applied(CommandId { boot: 8, sequence: ids.first }, || {
+            unreachable!("another boot")
+        });
         assert!(outcomes.try_recv().is_err());
-        pending
-            .complete_applied(CommandId { boot: 7, sequence: ids.first }, || vec![Outcome::Compacted { revision: 2 }]);
+        pending.complete_applied(CommandId { boot: 7, sequence: ids.first }, || {
+            vec![Outcome::Compacted { revision: 2 }]
+        });
         assert_eq!(outcomes.try_recv(), Ok(vec![Outcome::Compacted { revision: 2 }]));
         assert!(pending.waiting().is_empty());
     }

@@ -40,7 +40,10 @@ pub(crate) fn lower(encoded: &Bytes, level: u32) -> Bytes {
         && let Ok(commands) = codec::decode::<Vec<SequencedCommand>>("a proposal", encoded)
         && commands.iter().any(|each| each.command.feature() as u32 > level)
     {
-        let lower = |each: SequencedCommand| SequencedCommand { command: each.command.lowered_to(level), ..each };
+        let lower = |each: SequencedCommand| SequencedCommand {
+            command: each.command.lowered_to(level),
+            ..each
+        };
         return codec::encode(&commands.into_iter().map(lower).collect::<Vec<_>>()).into();
     }
     encoded.clone()
@@ -53,7 +56,8 @@ fn command_size(command: &Command) -> usize {
         Action::Put(payload) => payload.len() + BESIDE_VALUE,
         Action::Delete => BESIDE_VALUE,
     };
-    let beside_writes = if matches!(command.unattributed(), Command::Object(_)) { 0 } else { BESIDE_VALUE };
+    let beside_writes =
+        if matches!(command.unattributed(), Command::Object(_)) { 0 } else { BESIDE_VALUE };
     command.object_writes().iter().map(of_object).sum::<usize>() + beside_writes
 }
 
@@ -65,7 +69,8 @@ mod tests {
     fn a_proposal_decodes_into_stamped_commands() {
         let commands = [Command::AllocateMemberId, Command::Compact { revision: 9 }];
         let ids = ProposalIds { boot: 7, first: 3, low_water: 2 };
-        let read: Vec<SequencedCommand> = codec::decode("a proposal", &encode(ids, &commands)).expect("a proposal");
+        let read: Vec<SequencedCommand> =
+            codec::decode("a proposal", &encode(ids, &commands)).expect("a proposal");
         let expected = commands.into_iter().zip(3..).map(|(command, sequence)| SequencedCommand {
             id: CommandId { boot: 7, sequence },
             low_water: 2,

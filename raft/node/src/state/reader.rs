@@ -28,7 +28,11 @@ pub(crate) type ExpiredHistory = Arc<Mutex<Option<(Revision, i64)>>>;
 struct ClosableHistory(RwLock<Option<Arc<dyn StateStorage>>>);
 
 impl History for ClosableHistory {
-    fn versions_at(&self, later: Vec<RevisionKey>, revision: Revision) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
+    fn versions_at(
+        &self,
+        later: Vec<RevisionKey>,
+        revision: Revision,
+    ) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
         let storage = self.0.read().clone();
         Box::pin(async move { storage?.versions_at(later, revision).await })
     }
@@ -55,7 +59,10 @@ impl StateReader {
         let watch_cache = WatchCache::new(snapshot, history.clone(), keyring);
         storage.share_entries_with(Arc::downgrade(&watch_cache));
         let (expired, lease_changes) = Default::default();
-        (Arc::new(Self { watch_cache: watch_cache.clone(), history, expired, lease_changes }), watch_cache)
+        (
+            Arc::new(Self { watch_cache: watch_cache.clone(), history, expired, lease_changes }),
+            watch_cache,
+        )
     }
 
     /// The latest snapshot.
@@ -73,11 +80,19 @@ impl StateReader {
         self.watch_cache.read_past(read).await
     }
 
-    pub(crate) fn watch(&self, prefix: &[u8], after: Revision) -> Result<Box<dyn Cursor>, WatchError> {
+    pub(crate) fn watch(
+        &self,
+        prefix: &[u8],
+        after: Revision,
+    ) -> Result<Box<dyn Cursor>, WatchError> {
         self.watch_cache.watch(prefix, after)
     }
 
-    pub(crate) fn watch_from(&self, prefix: &[u8], first: Revision) -> Result<Box<dyn Cursor>, WatchError> {
+    pub(crate) fn watch_from(
+        &self,
+        prefix: &[u8],
+        first: Revision,
+    ) -> Result<Box<dyn Cursor>, WatchError> {
         self.watch_cache.watch_from(prefix, first)
     }
 

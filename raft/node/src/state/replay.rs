@@ -13,7 +13,10 @@ use crate::log::storage::LogStorage;
 use crate::state::machine::StateMachine;
 
 /// Stops at an entry that the log lacks, which openraft then reports.
-pub(crate) async fn replay_committed(log: &mut LogStorage, machine: &mut StateMachine) -> io::Result<()> {
+pub(crate) async fn replay_committed(
+    log: &mut LogStorage,
+    machine: &mut StateMachine,
+) -> io::Result<()> {
     let mut next = machine.applied_state().await?.0.next_index();
     if next < log.get_log_state().await?.last_purged_log_id.next_index() {
         return Ok(());

@@ -24,5 +24,9 @@ pub trait ExternalTransport: Send + Sync {
     fn uses_unix_sockets(&self) -> bool;
 
     /// Makes the handshake on a new connection to a peer address.
-    fn secure(&self, stream: Box<dyn PeerIo>, address: &str) -> BoxFuture<'static, io::Result<Box<dyn PeerIo>>>;
+    fn secure(
+        &self,
+        stream: Box<dyn PeerIo>,
+        address: &str,
+    ) -> BoxFuture<'static, io::Result<Box<dyn PeerIo>>>;
 }

@@ -76,11 +76,15 @@ impl Link {
         for _ in 0..DIALS {
             attempts.push(async {
                 if let Some(faults) = &faults {
-                    std::future::poll_fn(|context| faults.poll_link(ends.from, ends.to, ends.carries_entries, context))
-                        .await?;
+                    std::future::poll_fn(|context| {
+                        faults.poll_link(ends.from, ends.to, ends.carries_entries, context)
+                    })
+                    .await?;
                 }
                 let begun = Instant::now();
-                TcpStream::connect(addresses).await.inspect(|_| timeouts.record_dial(begun.elapsed()))
+                TcpStream::connect(addresses)
+                    .await
+                    .inspect(|_| timeouts.record_dial(begun.elapsed()))
             });
             if let Ok(Some(stream)) = timeout(DIAL_EVERY, attempts.next()).await {
                 let stream = stream?;
@@ -128,7 +132,9 @@ impl Link {
     /// Pending while the link is cut.
     fn poll_link(&self, context: &Context<'_>) -> Poll<io::Result<()>> {
         match &self.faults {
-            Some(faults) => faults.poll_link(self.ends.from, self.ends.to, self.ends.carries_entries, context),
+            Some(faults) => {
+                faults.poll_link(self.ends.from, self.ends.to, self.ends.carries_entries, context)
+            }
             None => Poll::Ready(Ok(())),
         }
     }
@@ -160,7 +166,11 @@ impl AsyncRead for Link {
 }
 
 impl AsyncWrite for Link {
-    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(context, &[io::IoSlice::new(bytes)])
     }
 

@@ -42,7 +42,9 @@ impl Resolver {
             Some(answer) => timeout(LOOKUP_TIMEOUT, answer).await,
             None => Ok(Err(io::Error::other("its name is still being looked up"))),
         };
-        let last = || self.0.lock().get(address).map(|name| name.last.clone()).filter(|last| !last.is_empty());
+        let last = || {
+            self.0.lock().get(address).map(|name| name.last.clone()).filter(|last| !last.is_empty())
+        };
         match fresh {
             Ok(Ok(addresses)) => Ok(addresses),
             Ok(Err(error)) => last().ok_or(error),
@@ -51,7 +53,10 @@ impl Resolver {
     }
 
     /// Starts a lookup, unless one is in progress. It goes on when the caller stops waiting.
-    fn look_up(&self, address: &str) -> Option<impl Future<Output = io::Result<Vec<SocketAddr>>> + use<>> {
+    fn look_up(
+        &self,
+        address: &str,
+    ) -> Option<impl Future<Output = io::Result<Vec<SocketAddr>>> + use<>> {
         let mut names = self.0.lock();
         let name = names.entry(address.to_owned()).or_default();
         if std::mem::replace(&mut name.is_in_progress, true) {
@@ -60,7 +65,9 @@ impl Resolver {
         let (done, answer) = oneshot::channel();
         let (names, address) = (self.0.clone(), address.to_owned());
         tokio::spawn(async move {
-            let found = tokio::net::lookup_host(&address).await.map(|addresses| addresses.collect::<Vec<_>>());
+            let found = tokio::net::lookup_host(&address)
+                .await
+                .map(|addresses| addresses.collect::<Vec<_>>());
             if let Some(name) = names.lock().get_mut(&address) {
                 name.is_in_progress = false;
                 if let Ok(addresses) = &found {
@@ -81,13 +88,22 @@ mod tests {
     #[tokio::test]
     async fn the_last_answer_is_used_while_a_lookup_takes_long() {
         let resolver = Resolver::default();
-        assert_eq!(resolver.resolve("10.0.0.7:1").await.expect("a literal"), ["10.0.0.7:1".parse().expect("one")]);
+        assert_eq!(
+            resolver.resolve("10.0.0.7:1").await.expect("a literal"),
+            ["10.0.0.7:1".parse().expect("one")]
+        );
         let found = resolver.resolve("localhost:1").await.expect("a name");
-        assert!(found.iter().all(|place| place.ip().is_loopback() && place.port() == 1), "{found:?}");
+        assert!(
+            found.iter().all(|place| place.ip().is_loopback() && place.port() == 1),
+            "{found:?}"
+        );
         // As if another lookup were in progress.
         resolver.0.lock().get_mut("localhost:1").expect("a name").is_in_progress = true;
         assert_eq!(resolver.resolve("localhost:1").await.expect("the last answer"), found);
-        resolver.0.lock().insert("elsewhere:1".to_owned(), Name { is_in_progress: true, ..Name::default() });
+        resolver
+            .0
+            .lock()
+            .insert("elsewhere:1".to_owned(), Name { is_in_progress: true, ..Name::default() });
         let error = resolver.resolve("elsewhere:1").await.expect_err("no answer");
         assert!(error.to_string().contains("still being looked up"), "{error}");
     }

@@ -46,7 +46,9 @@ mod tests {
     #[tokio::test]
     async fn both_ends_of_a_connection_get_the_options() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let dialled = TcpStream::connect(listener.local_addr().expect("its address")).await.expect("a connection");
+        let dialled = TcpStream::connect(listener.local_addr().expect("its address"))
+            .await
+            .expect("a connection");
         let (accepted, _) = listener.accept().await.expect("its other end");
         for stream in [dialled, accepted] {
             set_options(&stream).expect("options");

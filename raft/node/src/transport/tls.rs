@@ -34,8 +34,11 @@ fn roots(tls: &PeerTls) -> Result<RootCertStore, Error> {
 /// The configuration of the peer port, and the certificate that it shows.
 pub(crate) fn server_config(tls: &PeerTls) -> Result<(Arc<ServerConfig>, Arc<Certificate>), Error> {
     let (provider, chain) = (Arc::new(default_provider()), certificates(&tls.cert_pem)?);
-    let own = chain.first().and_then(|leaf| Certificate::parse(leaf)).ok_or("there is no certificate")?;
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(tls)?), provider.clone()).build()?;
+    let own =
+        chain.first().and_then(|leaf| Certificate::parse(leaf)).ok_or("there is no certificate")?;
+    let verifier =
+        WebPkiClientVerifier::builder_with_provider(Arc::new(roots(tls)?), provider.clone())
+            .build()?;
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(verifier)
@@ -58,7 +61,8 @@ fn client_config(tls: &PeerTls) -> Result<Arc<ClientConfig>, Error> {
 /// The certificate of the other end, after the handshake.
 pub(crate) fn peer_certificate(connection: &CommonState) -> io::Result<Certificate> {
     let leaf = connection.peer_certificates().and_then(<[_]>::first);
-    leaf.and_then(|leaf| Certificate::parse(leaf)).ok_or_else(|| io::Error::other("its certificate cannot be read"))
+    leaf.and_then(|leaf| Certificate::parse(leaf))
+        .ok_or_else(|| io::Error::other("its certificate cannot be read"))
 }
 
 /// Secures connections to other members.

@@ -20,7 +20,9 @@ use crate::transport::{PING_TIME, WINDOW_BYTES};
 pub(crate) type Connection = http2::SendRequest<Body>;
 
 /// Starts HTTP/2 on a stream.
-pub(crate) async fn handshake(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> io::Result<Connection> {
+pub(crate) async fn handshake(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) -> io::Result<Connection> {
     let handshake = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .initial_stream_window_size(WINDOW_BYTES)
@@ -49,11 +51,15 @@ impl TlsChannel {
         Arc::new(Self { connect: Box::new(connect), last: Mutex::default() })
     }
 
-    pub(crate) async fn call(self: Arc<Self>, mut request: PeerRequest) -> Result<PeerResponse, Status> {
+    pub(crate) async fn call(
+        self: Arc<Self>,
+        mut request: PeerRequest,
+    ) -> Result<PeerResponse, Status> {
         let mut connection = self.attempt().await.map_err(Status::unavailable)?;
         let uri = format!("https://{PEER_NAME}{}", request.uri().path());
         *request.uri_mut() = uri.parse().map_err(|e| Status::from_error(Box::new(e)))?;
-        let response = connection.send_request(request).await.map_err(|e| Status::from_error(Box::new(e)))?;
+        let response =
+            connection.send_request(request).await.map_err(|e| Status::from_error(Box::new(e)))?;
         Ok(response.map(Body::new))
     }
 
@@ -64,9 +70,12 @@ impl TlsChannel {
 
     fn attempt(&self) -> Attempt {
         let mut last = self.last.lock();
-        last.take_if(|last| last.peek().is_some_and(|ended| ended.as_ref().map_or(true, Connection::is_closed)));
+        last.take_if(|last| {
+            last.peek().is_some_and(|ended| ended.as_ref().map_or(true, Connection::is_closed))
+        });
         let attempt = last.get_or_insert_with(|| {
-            let attempt = (self.connect)().map(|opened| opened.map_err(|e| e.to_string())).boxed().shared();
+            let attempt =
+                (self.connect)().map(|opened| opened.map_err(|e| e.to_string())).boxed().shared();
             // It goes on without its caller: on a slow network the handshakes take longer than some calls wait.
             tokio::spawn(attempt.clone().map(drop));
             attempt

@@ -29,7 +29,11 @@ async fn grow_and_put_back(cluster: &mut Cluster) -> MemberList {
         cluster.kill(id).await;
     }
     copy_folder(&data.with_extension("copy"), &data);
-    MemberList { peers: [2, 3].map(|id| cluster.config(id).peer_address).into(), stored, forbids_founding: false }
+    MemberList {
+        peers: [2, 3].map(|id| cluster.config(id).peer_address).into(),
+        stored,
+        forbids_founding: false,
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -98,7 +102,9 @@ async fn a_directory_that_only_waited_may_join_another_cluster() {
         let mut cluster = Cluster::new(1);
         let mut config = cluster.config(1);
         fs::create_dir_all(&config.data_dir).unwrap();
-        Identity { cluster: "lost".to_owned(), member: 0, birth: 7 }.write(&config.data_dir).unwrap();
+        Identity { cluster: "lost".to_owned(), member: 0, birth: 7 }
+            .write(&config.data_dir)
+            .unwrap();
         if !is_founder {
             config.id = 2;
             config.initial_members.clear();
@@ -165,7 +171,8 @@ async fn a_follower_that_cannot_store_entries_is_not_ready() {
         assert!(begun.elapsed() < TIMEOUT * 2, "it stays ready");
         let _ = cluster.create(2, &format!("n{}", begun.elapsed().as_micros())).await;
         let mut status = cluster.node(1).status();
-        let _ = tokio::time::timeout(Duration::from_millis(200), status.wait_for(|now| !now.ready)).await;
+        let _ = tokio::time::timeout(Duration::from_millis(200), status.wait_for(|now| !now.ready))
+            .await;
     }
     cluster.faults.fill_disk(1, None);
     wait_for("it serves again", || cluster.node(1).status().borrow().ready.then_some(())).await;

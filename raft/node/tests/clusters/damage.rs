@@ -11,8 +11,10 @@ use crate::cluster::{Cluster, sees, sees_soon, wait_for};
 
 /// The newest file in a folder whose name ends so.
 fn newest(folder: &Path, end: &str) -> PathBuf {
-    let files = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
-    let mut files: Vec<PathBuf> = files.filter(|path| path.to_string_lossy().ends_with(end)).collect();
+    let files =
+        fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
+    let mut files: Vec<PathBuf> =
+        files.filter(|path| path.to_string_lossy().ends_with(end)).collect();
     files.sort();
     files.pop().expect("such a file")
 }
@@ -37,12 +39,18 @@ fn damage_state(data: &Path) {
 fn cut_log(data: &Path) {
     let file = newest(&data.join("log/rocksdb"), ".log");
     let bytes = fs::metadata(&file).expect("a file").len();
-    fs::OpenOptions::new().write(true).open(file).and_then(|file| file.set_len(bytes / 2)).expect("a cut");
+    fs::OpenOptions::new()
+        .write(true)
+        .open(file)
+        .and_then(|file| file.set_len(bytes / 2))
+        .expect("a cut");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_member_is_rebuilt_under_a_new_id() {
-    for (what, damage) in [("log", damage_log as fn(&Path)), ("state", damage_state), ("end of the log", cut_log)] {
+    for (what, damage) in
+        [("log", damage_log as fn(&Path)), ("state", damage_state), ("end of the log", cut_log)]
+    {
         let mut cluster = Cluster::start(3).await;
         let victim = cluster.follower().await;
         let mut names = Vec::new();
@@ -54,7 +62,8 @@ async fn a_damaged_member_is_rebuilt_under_a_new_id() {
         damage(&data);
         let again = cluster.start_one(victim).await;
         assert_eq!(again.id(), 4, "{what}: a new id, for its vote is lost");
-        sees_soon(&again, what, |s| s.ready && s.members.iter().any(|m| m.id == 4 && m.voter)).await;
+        sees_soon(&again, what, |s| s.ready && s.members.iter().any(|m| m.id == 4 && m.voter))
+            .await;
         for name in &names {
             assert!(sees(&again, name).await, "{what}: {name}");
         }
@@ -91,12 +100,18 @@ async fn damaged_members_never_form_a_new_cluster() {
         damage_log(&cluster.config(id).data_dir);
     }
     let starting = (1..=3).map(|id| cluster.try_start(cluster.config(id)));
-    let started =
-        tokio::time::timeout(Duration::from_secs(2), futures::future::select_all(starting.map(Box::pin))).await;
+    let started = tokio::time::timeout(
+        Duration::from_secs(2),
+        futures::future::select_all(starting.map(Box::pin)),
+    )
+    .await;
     assert!(started.is_err(), "one of them has started");
     for id in 1..=3 {
         let data = cluster.config(id).data_dir;
-        assert!(data.join("log").exists() && !data.join("damaged").exists(), "{id}: the data are kept");
+        assert!(
+            data.join("log").exists() && !data.join("damaged").exists(),
+            "{id}: the data are kept"
+        );
     }
 }
 
@@ -125,7 +140,10 @@ async fn a_leader_with_a_damaged_snapshot_is_rebuilt() {
     let name = cluster.create_one(wiped).await;
     for slot in [sick, wiped] {
         let node = cluster.node(slot);
-        assert!(sees(node, "s0").await && sees(node, "s299").await && sees(node, &name).await, "{slot}");
+        assert!(
+            sees(node, "s0").await && sees(node, "s299").await && sees(node, &name).await,
+            "{slot}"
+        );
     }
 }
 
@@ -156,10 +174,18 @@ async fn the_scrub_finds_damage_and_the_member_is_rebuilt() {
         cluster.fill(leader, "s").await;
         let metrics = cluster.node(sick).metrics();
         let passes = metrics.scrub_passes.load(Ordering::Relaxed);
-        wait_for("a pass", || (metrics.scrub_passes.load(Ordering::Relaxed) > passes + 1).then_some(())).await;
-        assert_eq!(metrics.scrub_failures.load(Ordering::Relaxed), 0, "{what}: all is sound before");
+        wait_for("a pass", || {
+            (metrics.scrub_passes.load(Ordering::Relaxed) > passes + 1).then_some(())
+        })
+        .await;
+        assert_eq!(
+            metrics.scrub_failures.load(Ordering::Relaxed),
+            0,
+            "{what}: all is sound before"
+        );
         damage(&cluster.config(sick).data_dir);
-        let (who, why) = wait_for("the fence", || exits.lock().expect("a list").first().cloned()).await;
+        let (who, why) =
+            wait_for("the fence", || exits.lock().expect("a list").first().cloned()).await;
         assert!(who == sick && why.contains("found by the scrub"), "{what}: {who}: {why}");
         assert!(metrics.scrub_failures.load(Ordering::Relaxed) > 0, "{what}");
         cluster.kill(sick).await;

@@ -23,14 +23,21 @@ async fn a_member_back_from_a_partition_causes_no_election() {
     while Instant::now() < until {
         cluster.create_one(leader).await;
     }
-    let stale = cluster.node(outsider).read(ReadLevel::Linearizable, Instant::now() + Duration::from_millis(200)).await;
+    let stale = cluster
+        .node(outsider)
+        .read(ReadLevel::Linearizable, Instant::now() + Duration::from_millis(200))
+        .await;
     assert!(stale.is_err(), "cut off, and yet it read");
     cluster.faults.heal();
     sees_soon(cluster.node(outsider), "it is ready", |s| s.ready).await;
     let name = cluster.create_one(outsider).await;
     assert!(sees(cluster.node(leader), &name).await);
     let now = cluster.node(leader).status().borrow().clone();
-    assert_eq!((now.leader, now.term), (Some(leader), before), "the leader is the same, in the same term");
+    assert_eq!(
+        (now.leader, now.term),
+        (Some(leader), before),
+        "the leader is the same, in the same term"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -48,13 +55,19 @@ async fn an_isolated_leader_stops_and_the_others_elect_another() {
     let elected = cut.elapsed();
     let created = create(cluster.node(new), "meanwhile", Instant::now() + TIMEOUT).await;
     assert!(created.is_ok(), "{created:?}");
-    eprintln!("the lease lapsed after {lapsed:?}, another led after {elected:?}, wrote after {:?}", cut.elapsed());
+    eprintln!(
+        "the lease lapsed after {lapsed:?}, another led after {elected:?}, wrote after {:?}",
+        cut.elapsed()
+    );
     // A write at the old leader waits for the end of the partition, and is then applied once.
     let waiting = {
         let node = cluster.node(old).clone();
         tokio::spawn(async move { create(&node, "patient", Instant::now() + TIMEOUT).await })
     };
-    let stale = cluster.node(old).read(ReadLevel::Linearizable, Instant::now() + Duration::from_millis(300)).await;
+    let stale = cluster
+        .node(old)
+        .read(ReadLevel::Linearizable, Instant::now() + Duration::from_millis(300))
+        .await;
     assert!(stale.is_err(), "cut off, and yet it read");
     assert!(!waiting.is_finished(), "cut off, and yet it wrote");
     cluster.faults.heal();
@@ -96,19 +109,25 @@ async fn masters_wait_when_all_disks_stall() {
     assert!(early.is_err(), "it was written without a disk");
     write.await;
     assert_eq!(retries(), before, "a proposal under way is not sent again");
-    assert!(cluster.statuses().iter().all(|s| s.term == term && s.ready), "{:?}", cluster.statuses());
+    assert!(
+        cluster.statuses().iter().all(|s| s.term == term && s.ready),
+        "{:?}",
+        cluster.statuses()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_returns_to_the_master_with_the_highest_priority() {
     let mut cluster = Cluster::new(3);
-    cluster.timings = [200, 100, 0].map(|leader_priority| Timing { leader_priority, ..Timing::default() }).into();
+    cluster.timings =
+        [200, 100, 0].map(|leader_priority| Timing { leader_priority, ..Timing::default() }).into();
     cluster.start_all().await;
     cluster.create_one(3).await;
     cluster.kill(1).await;
     cluster.create_one(3).await;
     let preferred = cluster.start_one(1).await;
-    wait_for("the preferred master to lead", || preferred.status().borrow().leads.then_some(())).await;
+    wait_for("the preferred master to lead", || preferred.status().borrow().leads.then_some(()))
+        .await;
     cluster.create_one(3).await;
 }
 
@@ -122,7 +141,10 @@ async fn members_of_another_cluster_are_refused() {
     cluster.create_one(1).await;
     let starting = cluster.try_start(stranger);
     let waits = tokio::time::timeout(Duration::from_millis(700), starting).await;
-    assert!(waits.is_err(), "it has no answer from its own cluster, and the other's does not count");
+    assert!(
+        waits.is_err(),
+        "it has no answer from its own cluster, and the other's does not count"
+    );
     assert_eq!(cluster.node(1).status().borrow().members.len(), 3);
 }
 
@@ -133,7 +155,8 @@ async fn certificates_that_name_no_master_are_refused() {
     cluster.create_one(3).await;
     cluster.stop(3).await;
     let mut outsider = cluster.config(3);
-    outsider.tls = tokio::sync::watch::Sender::new(cluster.authority.issue("system:nodes")).subscribe();
+    outsider.tls =
+        tokio::sync::watch::Sender::new(cluster.authority.issue("system:nodes")).subscribe();
     let outsider = cluster.try_start(outsider).await.expect("it starts");
     let written = create(&outsider, "x", Instant::now() + Duration::from_millis(500)).await;
     assert!(written.is_err(), "{written:?}");
@@ -189,7 +212,11 @@ async fn slow_disks_of_all_members_cause_no_election() {
     );
     assert!(metrics.commit_us.quantile(0.5) > 300_000, "the disks were not slow");
     let now = cluster.node(leader).status().borrow().clone();
-    assert_eq!((now.leader, now.term), (Some(leader), term), "the leader is the same, in the same term");
+    assert_eq!(
+        (now.leader, now.term),
+        (Some(leader), term),
+        "the leader is the same, in the same term"
+    );
     cluster.faults.heal();
 }
 
@@ -298,7 +325,10 @@ async fn a_leader_pauses_when_others_need_its_last_follower() {
     cluster.kill(partner).await;
     let killed = Instant::now();
     let name = cluster.create_one(others[0]).await;
-    eprintln!("the leader's partner was killed; one was written across the bridge after {:?}", killed.elapsed());
+    eprintln!(
+        "the leader's partner was killed; one was written across the bridge after {:?}",
+        killed.elapsed()
+    );
     cluster.faults.heal();
     for node in cluster.running() {
         assert!(sees(node, &name).await, "{name} at {}", node.id());
@@ -316,7 +346,10 @@ async fn a_quorum_that_is_late_once_causes_no_election() {
     // Counted and not timed: starting and stopping a cluster takes far longer than its hiccup.
     let mut clusters = 0;
     while hiccups < 5 || lapses == 0 {
-        assert!(clusters < 30, "this machine is too slow to show anything: {hiccups} hiccups, {lapses} lapses");
+        assert!(
+            clusters < 30,
+            "this machine is too slow to show anything: {hiccups} hiccups, {lapses} lapses"
+        );
         clusters += 1;
         let cluster = Cluster::start(3).await;
         let leader = cluster.leader().await;
@@ -326,16 +359,24 @@ async fn a_quorum_that_is_late_once_causes_no_election() {
             cluster.faults.cut(leader, peer);
         }
         let cut = Instant::now();
-        let written = create(cluster.node(leader), "late", cut + HICCUP + Duration::from_millis(20)).await;
+        let written =
+            create(cluster.node(leader), "late", cut + HICCUP + Duration::from_millis(20)).await;
         assert!(written.is_err(), "cut off, and yet it wrote");
-        assert!(cluster.node(leader).status().borrow().leads, "a lapse would restart the controllers");
+        assert!(
+            cluster.node(leader).status().borrow().leads,
+            "a lapse would restart the controllers"
+        );
         cluster.faults.heal();
         if cut.elapsed() > HICCUP_MAX {
             continue;
         }
         cluster.create_one(leader).await;
         let now = cluster.node(leader).status().borrow().clone();
-        assert_eq!((now.leader, now.term), (Some(leader), term), "the leader is the same, in the same term");
+        assert_eq!(
+            (now.leader, now.term),
+            (Some(leader), term),
+            "the leader is the same, in the same term"
+        );
         hiccups += 1;
         lapses += cluster.node(leader).metrics().lease_lapses.load(Ordering::Relaxed);
     }

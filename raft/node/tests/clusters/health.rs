@@ -43,9 +43,11 @@ async fn a_member_with_another_epoch_or_member_id_is_fenced() {
         cluster.faults.skip_commands(victim, left_out);
         let at = Instant::now();
         let other = (1..=3).find(|id| *id != victim).expect("another");
-        let opened = cluster.node(other).propose(vec![command.clone()], Instant::now() + TIMEOUT).await;
+        let opened =
+            cluster.node(other).propose(vec![command.clone()], Instant::now() + TIMEOUT).await;
         opened.expect("an outcome");
-        let (who, why) = wait_for("the fence", || exits.lock().expect("a list").first().cloned()).await;
+        let (who, why) =
+            wait_for("the fence", || exits.lock().expect("a list").first().cloned()).await;
         let after = at.elapsed();
         eprintln!("{command:?} left out: found after {after:?}");
         assert!(who == victim && why.contains("that of a majority"), "{who}: {why}");
@@ -64,16 +66,23 @@ async fn a_diverged_member_is_fenced_within_a_second_and_rebuilt() {
         let other = (1..=3).find(|id| *id != victim).expect("another");
         let at = Instant::now();
         cluster.create(other, "left-out").await.expect("a write");
-        let (who, why) = wait_for("the fence", || exits.lock().expect("a list").first().cloned()).await;
+        let (who, why) =
+            wait_for("the fence", || exits.lock().expect("a list").first().cloned()).await;
         let after = at.elapsed();
-        eprintln!("divergence of the {} found after {after:?}", if leads { "leader" } else { "follower" });
+        eprintln!(
+            "divergence of the {} found after {after:?}",
+            if leads { "leader" } else { "follower" }
+        );
         assert!(who == victim && why.contains("that of a majority"), "{who}: {why}");
         assert_within(after, Duration::from_secs(1));
         cluster.kill(victim).await;
         let again = cluster.start_one(victim).await;
         assert_eq!(again.id(), 4, "it rejoins under a new id");
         assert!(sees(&again, "left-out").await);
-        assert!(cluster.config(victim).data_dir.join(format!("diverged-{victim}/log")).exists(), "its copy is kept");
+        assert!(
+            cluster.config(victim).data_dir.join(format!("diverged-{victim}/log")).exists(),
+            "its copy is kept"
+        );
         let mut status = again.status();
         let votes = status.wait_for(|s| s.members.iter().any(|m| m.id == 4 && m.voter));
         tokio::time::timeout(TIMEOUT, votes).await.expect("in time").expect("a status");
@@ -81,7 +90,12 @@ async fn a_diverged_member_is_fenced_within_a_second_and_rebuilt() {
 }
 
 fn delete(name: &str) -> Command {
-    Command::Object(ObjectCommand { key: key(name), epoch: None, expect: Expect::Any, action: Action::Delete })
+    Command::Object(ObjectCommand {
+        key: key(name),
+        epoch: None,
+        expect: Expect::Any,
+        action: Action::Delete,
+    })
 }
 
 /// Waits until every member refuses writes because of full disks, and checks that it still serves reads.
@@ -90,13 +104,20 @@ async fn wait_writes_refused(cluster: &Cluster, known: &str) {
         let begun = Instant::now();
         let refusal = loop {
             let name = format!("one-more-{id}-{}", begun.elapsed().as_micros());
-            match cluster.node(id).propose(vec![create_command(&name)], Instant::now() + TIMEOUT).await {
+            match cluster
+                .node(id)
+                .propose(vec![create_command(&name)], Instant::now() + TIMEOUT)
+                .await
+            {
                 Err(ProposeError::NotApplied(Rejection::ReadOnly(refusal))) => break refusal,
                 _ => assert!(begun.elapsed() < TIMEOUT, "still written at {id}"),
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         };
-        assert!(refusal.reason == RefusalReason::NoSpace && refusal.message.contains("nearly full"), "{refusal:?}");
+        assert!(
+            refusal.reason == RefusalReason::NoSpace && refusal.message.contains("nearly full"),
+            "{refusal:?}"
+        );
         assert!(sees(cluster.node(id), known).await, "reads go on at {id}");
         wait_for("its status says so", || cluster.node(id).status().borrow().refusal.clone()).await;
     }
@@ -105,7 +126,10 @@ async fn wait_writes_refused(cluster: &Cluster, known: &str) {
 async fn wait_writes_accepted(cluster: &Cluster, tag: &str) {
     for id in 1..=3 {
         let begun = Instant::now();
-        while create(cluster.node(id), &format!("{tag}-{id}"), Instant::now() + TIMEOUT).await.is_err() {
+        while create(cluster.node(id), &format!("{tag}-{id}"), Instant::now() + TIMEOUT)
+            .await
+            .is_err()
+        {
             assert!(begun.elapsed() < TIMEOUT, "writes are still refused at {id}");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -125,7 +149,10 @@ async fn writes_are_refused_while_disks_are_full() {
     wait_writes_refused(&cluster, &name).await;
     let making_room = vec![delete(&old), Command::Compact { revision: 2 }];
     let outcomes = cluster.node(leader).propose(making_room, Instant::now() + TIMEOUT).await;
-    assert!(matches!(outcomes.as_deref(), Ok([Outcome::Done { .. }, Outcome::Compacted { .. }])), "{outcomes:?}");
+    assert!(
+        matches!(outcomes.as_deref(), Ok([Outcome::Done { .. }, Outcome::Compacted { .. }])),
+        "{outcomes:?}"
+    );
     for id in 1..=3 {
         cluster.faults.fill_disk(id, None);
     }
@@ -141,7 +168,8 @@ async fn a_leader_with_a_full_disk_hands_over() {
     let name = cluster.create_one(new).await;
     cluster.faults.fill_disk(full, None);
     let revision = cluster.node(new).snapshot().revision();
-    let read = cluster.node(full).read(ReadLevel::AtLeast(revision), Instant::now() + TIMEOUT).await;
+    let read =
+        cluster.node(full).read(ReadLevel::AtLeast(revision), Instant::now() + TIMEOUT).await;
     assert!(read.expect("it catches up").get(&key(&name)).is_some());
 }
 
@@ -152,7 +180,8 @@ impl SmallDisk {
     /// `None` without the permission to mount.
     fn mount(at: &Path, bytes: u64) -> Option<Self> {
         let size = format!("size={bytes}");
-        let mounted = Process::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(at).output();
+        let mounted =
+            Process::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(at).output();
         mounted.is_ok_and(|mounted| mounted.status.success()).then(|| Self(at.to_owned()))
     }
 
@@ -212,15 +241,24 @@ async fn a_cluster_survives_a_disk_that_is_really_full() {
         let begun = Instant::now();
         let error = loop {
             // Three members on one disk in memory could use up the reserve between two checks.
-            let name = format!("{}-{}", written.len(), if disk.free() > RESERVE / 2 { &large } else { "small" });
+            let name = format!(
+                "{}-{}",
+                written.len(),
+                if disk.free() > RESERVE / 2 { &large } else { "small" }
+            );
             match cluster.create(id, &name).await {
                 Ok(_revision) => written.push(name),
                 Err(error) => break error,
             }
             assert!(begun.elapsed() < TIMEOUT, "{} writes, and no end", written.len());
         };
-        let ProposeError::NotApplied(Rejection::ReadOnly(refusal)) = error else { panic!("at {id}: {error:?}") };
-        assert!(refusal.reason == RefusalReason::NoSpace && refusal.message.contains("nearly full"), "{refusal:?}");
+        let ProposeError::NotApplied(Rejection::ReadOnly(refusal)) = error else {
+            panic!("at {id}: {error:?}")
+        };
+        assert!(
+            refusal.reason == RefusalReason::NoSpace && refusal.message.contains("nearly full"),
+            "{refusal:?}"
+        );
         assert!(sees(cluster.node(id), &name).await, "reads go on at {id}");
     }
     disk.make_room();
@@ -243,9 +281,10 @@ async fn a_disk_that_stalls_for_ten_seconds_only_changes_the_leader() {
     let mut slowest = Duration::ZERO;
     while hung.elapsed() < Duration::from_secs(10) {
         let at = Instant::now();
-        let written = cluster
-            .node(other)
-            .propose(vec![create_command(&format!("at-{}", hung.elapsed().as_micros()))], Instant::now() + TIMEOUT);
+        let written = cluster.node(other).propose(
+            vec![create_command(&format!("at-{}", hung.elapsed().as_micros()))],
+            Instant::now() + TIMEOUT,
+        );
         assert!(matches!(written.await.as_deref(), Ok([Outcome::Done { .. }])));
         slowest = slowest.max(at.elapsed());
         tokio::time::sleep(Duration::from_millis(5)).await;

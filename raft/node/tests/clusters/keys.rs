@@ -19,7 +19,12 @@ impl Keyring for NumberedKey {
     }
 
     fn seal(&self, _: &[u8], json: &[u8], splice_at: u32) -> Payload {
-        Payload::Sealed { key_id: 1, nonce: [self.0; 12], ciphertext: Bytes::copy_from_slice(json), splice_at }
+        Payload::Sealed {
+            key_id: 1,
+            nonce: [self.0; 12],
+            ciphertext: Bytes::copy_from_slice(json),
+            splice_at,
+        }
     }
 }
 
@@ -29,7 +34,8 @@ async fn start(cluster: &Cluster, id: u64, key_number: u8) -> Option<Arc<Node>> 
 }
 
 async fn write_secret(node: &Node, key_number: u8) -> Result<Vec<Outcome>, ProposeError> {
-    let action = Action::Put(NumberedKey(key_number).seal(b"", br#"{"metadata":{"name":"secret"}}"#, 13));
+    let action =
+        Action::Put(NumberedKey(key_number).seal(b"", br#"{"metadata":{"name":"secret"}}"#, 13));
     let write = ObjectCommand { key: key("secret"), epoch: None, expect: Expect::Absent, action };
     node.propose(vec![Command::Object(write)], Instant::now() + TIMEOUT).await
 }
@@ -41,7 +47,9 @@ async fn a_member_with_another_key_neither_writes_nor_applies() {
     cluster.nodes = futures::future::join_all(starts).await;
     cluster.settle().await;
 
-    let Err(ProposeError::NotApplied(why)) = write_secret(cluster.node(3), 8).await else { panic!("not refused") };
+    let Err(ProposeError::NotApplied(why)) = write_secret(cluster.node(3), 8).await else {
+        panic!("not refused")
+    };
     assert!(why.to_string().contains("m1, m2 cannot decrypt what m3 encrypts"), "{why}");
     cluster.create_one(3).await;
 

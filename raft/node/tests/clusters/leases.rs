@@ -19,7 +19,10 @@ async fn run(node: &Node, command: Command) -> Outcome {
 
 /// A lease with a key on it.
 async fn grant(node: &Node, id: i64) {
-    assert!(matches!(run(node, Command::LeaseGrant { id, ttl_s: 2 }).await, Outcome::LeaseGranted { .. }));
+    assert!(matches!(
+        run(node, Command::LeaseGrant { id, ttl_s: 2 }).await,
+        Outcome::LeaseGranted { .. }
+    ));
     let key = Bytes::from(format!("leased-{id}"));
     let put = Put { key: key.clone(), value: Some(key), lease: Some(id), want_previous: false };
     run(node, Command::EtcdTxn(Txn { then: vec![Op::Put(put)], ..Txn::default() })).await;
@@ -58,7 +61,8 @@ async fn a_lease_expires_when_it_is_not_renewed() {
     let granted = Instant::now();
     grant(follower, 1).await;
     grant(follower, 2).await;
-    let times = follower.lease_times(vec![1, 9], Instant::now() + TIMEOUT).await.expect("an answer");
+    let times =
+        follower.lease_times(vec![1, 9], Instant::now() + TIMEOUT).await.expect("an answer");
     match times[0] {
         Some(time) => assert!(time.granted_s == 2 && time.left <= TTL, "{time:?}"),
         None => assert!(granted.elapsed() >= TTL, "the lease ended early"),
@@ -98,7 +102,9 @@ async fn leases_expire_after_another_member_led_for_a_moment() {
     let mut renewed = Instant::now();
     grant(leader, 1).await;
     // As a member does that leads for a moment, unnoticed by this one.
-    let Outcome::LeaseEpochOpened { epoch } = run(leader, Command::OpenLeaseEpoch { holder: 999 }).await else {
+    let Outcome::LeaseEpochOpened { epoch } =
+        run(leader, Command::OpenLeaseEpoch { holder: 999 }).await
+    else {
         panic!("no lease epoch")
     };
     let opened = Instant::now();
@@ -142,8 +148,9 @@ async fn many_renewals_share_messages() {
 async fn leases_keep_their_remaining_time_across_leaders() {
     const LONG: Duration = Duration::from_secs(600);
     let mut cluster = Cluster::start(3).await;
-    let left =
-        async |node: &Node, id| node.lease_times(vec![id], Instant::now() + TIMEOUT).await.unwrap()[0].unwrap().left;
+    let left = async |node: &Node, id| {
+        node.lease_times(vec![id], Instant::now() + TIMEOUT).await.unwrap()[0].unwrap().left
+    };
     for id in [1, 2] {
         run(cluster.node(1), Command::LeaseGrant { id, ttl_s: 600 }).await;
     }
@@ -163,7 +170,10 @@ async fn leases_keep_their_remaining_time_across_leaders() {
         assert!(left(&follower, 2).await + renewed.elapsed() >= LONG, "a renewal was lost");
         sees_soon(&cluster.start_one(leader).await, "ready", |status| status.ready).await;
     }
-    assert!(after < LONG - Duration::from_millis(500), "a new leader gave the time back: {after:?}");
+    assert!(
+        after < LONG - Duration::from_millis(500),
+        "a new leader gave the time back: {after:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -182,9 +192,13 @@ async fn a_stalled_renewal_counts_from_its_answer() {
             healed
         };
         let (_, healed) = tokio::join!(renew(node, 1), heal);
-        let left = node.lease_times(vec![1], Instant::now() + TIMEOUT).await.unwrap()[0].unwrap().left;
+        let left =
+            node.lease_times(vec![1], Instant::now() + TIMEOUT).await.unwrap()[0].unwrap().left;
         // Followers get whole milliseconds.
-        assert!(left + healed.elapsed() >= Duration::from_millis(599_999), "{left:?} at member {member}");
+        assert!(
+            left + healed.elapsed() >= Duration::from_millis(599_999),
+            "{left:?} at member {member}"
+        );
     }
 }
 

@@ -121,7 +121,10 @@ async fn a_dead_voter_is_replaced_and_returns_as_a_learner() {
     votes(&node, (1..=4).filter(|id| *id != dead)).await;
     load.end(&node).await;
     cluster.start_one(dead).await;
-    sees_soon(cluster.node(dead), "it serves as a learner", |s| s.ready && !voters(s).contains(&dead)).await;
+    sees_soon(cluster.node(dead), "it serves as a learner", |s| {
+        s.ready && !voters(s).contains(&dead)
+    })
+    .await;
     let name = cluster.create_one(dead).await;
     assert!(sees(&node, &name).await);
 }
@@ -213,13 +216,15 @@ async fn read_replicas_serve_everything_and_never_vote() {
     cluster.join(MemberKind::Replica).await;
     let node = cluster.node(slot).clone();
     sees_soon(&node, "it serves", |s| s.ready).await;
-    let mut cursor = node.watch(b"/registry/core/configmaps/", node.snapshot().revision()).expect("a watch");
+    let mut cursor =
+        node.watch(b"/registry/core/configmaps/", node.snapshot().revision()).expect("a watch");
     let here = cluster.create_one(slot).await;
     let there = cluster.create_one(cluster.leader().await).await;
     assert!(sees(&node, &there).await);
     let mut seen = Vec::new();
     while seen.len() < 2 {
-        let batch = tokio::time::timeout(TIMEOUT, cursor.next(10)).await.expect("in time").expect("events");
+        let batch =
+            tokio::time::timeout(TIMEOUT, cursor.next(10)).await.expect("in time").expect("events");
         seen.extend(batch.events.into_iter().map(|e| e.entry.key_bytes()));
     }
     assert_eq!(seen, [key(&here), key(&there)]);
@@ -232,7 +237,11 @@ async fn read_replicas_serve_everything_and_never_vote() {
     cluster.leader_other_than(leader).await;
     let writes = load.end(&node).await;
     assert!(writes > 0);
-    assert_eq!(voters(&node.status().borrow()), BTreeSet::from([1, 2, 3]), "two replicas and a dead voter");
+    assert_eq!(
+        voters(&node.status().borrow()),
+        BTreeSet::from([1, 2, 3]),
+        "two replicas and a dead voter"
+    );
     node.remove(replica, deadline()).await.expect("a removal");
 }
 
@@ -287,14 +296,26 @@ async fn an_id_is_reserved_for_the_member_with_its_address() {
     let node = cluster.node(1).clone();
     let slots: Vec<u64> = (0..3).map(|_| cluster.add_slot(MemberKind::Master)).collect();
     let address = |slot: u64| cluster.config(slot).peer_address;
-    let reservation = |slot: u64, kind| Member { peer_address: address(slot), kind, ..Member::default() };
-    let first = node.add_member(&reservation(slots[0], MemberKind::Master), deadline()).await.expect("an id");
-    let second = node.add_member(&reservation(slots[1], MemberKind::Standby), deadline()).await.expect("an id");
+    let reservation =
+        |slot: u64, kind| Member { peer_address: address(slot), kind, ..Member::default() };
+    let first = node
+        .add_member(&reservation(slots[0], MemberKind::Master), deadline())
+        .await
+        .expect("an id");
+    let second = node
+        .add_member(&reservation(slots[1], MemberKind::Standby), deadline())
+        .await
+        .expect("an id");
     assert_eq!((first, second), (2, 3));
-    let refused =
-        node.add_member(&reservation(slots[1], MemberKind::Master), deadline()).await.expect_err("it is taken");
+    let refused = node
+        .add_member(&reservation(slots[1], MemberKind::Master), deadline())
+        .await
+        .expect_err("it is taken");
     assert!(refused.to_string().contains("is a member's address already"), "{refused}");
-    sees_soon(&node, "both are reserved and neither votes", |s| ids(s).len() == 3 && voters(s).len() == 1).await;
+    sees_soon(&node, "both are reserved and neither votes", |s| {
+        ids(s).len() == 3 && voters(s).len() == 1
+    })
+    .await;
     // Another address before the member joins.
     let moved = address(slots[2]);
     node.set_peer_address(second, &moved, deadline()).await.expect("a move");
@@ -344,7 +365,10 @@ async fn the_same_request_from_all_members_is_carried_out_once() {
     for order in orders.collect::<Vec<_>>() {
         order.await.expect("a task").expect("a removal");
     }
-    sees_soon(cluster.node(1), "5 is gone", |s| ids(s) == BTreeSet::from([1, 2, 3, 4]) && voters(s).len() == 3).await;
+    sees_soon(cluster.node(1), "5 is gone", |s| {
+        ids(s) == BTreeSet::from([1, 2, 3, 4]) && voters(s).len() == 3
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -353,11 +377,18 @@ async fn a_change_of_members_survives_the_death_of_its_leader() {
     for round in 0_u64..4 {
         let leader = cluster.leader().await;
         let survivors: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
-        let load = Load::at(&[cluster.node(survivors[0]), cluster.node(survivors[1])], &format!("midst{round}"));
+        let load = Load::at(
+            &[cluster.node(survivors[0]), cluster.node(survivors[1])],
+            &format!("midst{round}"),
+        );
         let slot = cluster.add_slot(MemberKind::Master);
         let other = cluster.add_slot(MemberKind::Master);
-        let joining =
-            async { tokio::join!(cluster.try_start(cluster.config(slot)), cluster.try_start(cluster.config(other))) };
+        let joining = async {
+            tokio::join!(
+                cluster.try_start(cluster.config(slot)),
+                cluster.try_start(cluster.config(other))
+            )
+        };
         let dead = cluster.nodes[leader as usize - 1].clone().expect("a running member");
         // At another time of the change in each round.
         let killing = async {
@@ -370,13 +401,19 @@ async fn a_change_of_members_survives_the_death_of_its_leader() {
         cluster.nodes[slot as usize - 1] = Some(one.clone());
         cluster.nodes[other as usize - 1] = Some(two.clone());
         let node = cluster.node(survivors[0]).clone();
-        sees_soon(&node, "both are there", |s| [one.id(), two.id()].iter().all(|id| ids(s).contains(id))).await;
+        sees_soon(&node, "both are there", |s| {
+            [one.id(), two.id()].iter().all(|id| ids(s).contains(id))
+        })
+        .await;
         cluster.start_one(leader).await;
         for (slot, id) in [(slot, one.id()), (other, two.id())] {
             node.remove(id, deadline()).await.expect("a removal");
             cluster.kill(slot).await;
         }
-        sees_soon(&node, "as before", |s| ids(s) == voters(s) && voters(s) == BTreeSet::from([1, 2, 3])).await;
+        sees_soon(&node, "as before", |s| {
+            ids(s) == voters(s) && voters(s) == BTreeSet::from([1, 2, 3])
+        })
+        .await;
         load.end(&node).await;
         sees_soon(cluster.node(leader), "it serves again", |s| s.ready).await;
     }
@@ -396,14 +433,20 @@ async fn a_recovered_survivor_is_separate_from_the_old_cluster() {
     let (folder, keyring) = (cluster.config(2).data_dir, cluster.config(2).keyring);
     let before = inspect(&folder, keyring.clone()).await.expect("a inspect");
     assert_eq!((before.member.id, before.others.len(), before.cluster_id.as_str()), (2, 2, "test"));
-    assert!(before.last_index >= before.committed_index && before.committed_index > 0, "{before:?}");
+    assert!(
+        before.last_index >= before.committed_index && before.committed_index > 0,
+        "{before:?}"
+    );
     recover(&folder, keyring, "another").await.expect("a recovery");
     let node = cluster.start_one(2).await;
     sees_soon(&node, "it leads alone", |s| s.leads && s.ready).await;
     assert_eq!(node.cluster_id(), "another");
     assert!(sees(&node, &name).await);
     let snapshot = node.snapshot();
-    assert!(snapshot.revision() >= revision + REVISION_BUMP && snapshot.compacted() >= revision + REVISION_BUMP);
+    assert!(
+        snapshot.revision() >= revision + REVISION_BUMP
+            && snapshot.compacted() >= revision + REVISION_BUMP
+    );
     assert!(node.watch(b"/", revision).is_err(), "earlier watchers must list again");
     assert_eq!(ids(&node.status().borrow()), BTreeSet::from([2]));
     cluster.create(2, "after").await.expect("a write");

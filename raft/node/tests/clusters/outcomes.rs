@@ -38,7 +38,8 @@ async fn leader_without_followers() -> (Cluster, u64, Vec<Writing>, Vec<Writing>
         cluster.faults.cut(leader, *other);
     }
     // A leader may have three uncommitted entries, so there is room for the later writes.
-    let logged: Vec<Writing> = (0..2).map(|number| write(&node, &format!("logged-{number}"))).collect();
+    let logged: Vec<Writing> =
+        (0..2).map(|number| write(&node, &format!("logged-{number}"))).collect();
     sees_soon(&node, "it steps down", |s| !s.leads).await;
     for other in others {
         cluster.kill(other).await;
@@ -55,11 +56,17 @@ async fn a_stopping_member_says_which_writes_may_still_be_applied() {
     cluster.start_all().await;
     for Writing { name, end } in logged {
         let end = end.await.expect("no panic");
-        assert!(matches!(end, Err(ProposeError::OutcomeUnknown(Interruption::Stopping(_)))), "{name}: {end:?}");
+        assert!(
+            matches!(end, Err(ProposeError::OutcomeUnknown(Interruption::Stopping(_)))),
+            "{name}: {end:?}"
+        );
     }
     for Writing { name, end } in waiting {
         let end = end.await.expect("no panic");
-        assert!(matches!(end, Err(ProposeError::NotApplied(Rejection::Stopping(_)))), "{name}: {end:?}");
+        assert!(
+            matches!(end, Err(ProposeError::NotApplied(Rejection::Stopping(_)))),
+            "{name}: {end:?}"
+        );
         assert!(!sees(cluster.node(leader), &name).await, "{name} was applied all the same");
         // Its client sends it again, and it is applied once.
         assert!(cluster.create(leader, &name).await.is_ok());

@@ -36,16 +36,31 @@ fn ask(header: Option<Header>) -> VoteRequest {
 async fn messages_with_a_wrong_header_are_refused() {
     let cluster = Cluster::start(1).await;
     let mut client = client(&cluster, MASTERS_GROUP).await;
-    let good = Header { protocol: PROTOCOL_VERSION, cluster: "test".to_owned(), from: 2, to: 1, founder_birth: 0 };
+    let good = Header {
+        protocol: PROTOCOL_VERSION,
+        cluster: "test".to_owned(),
+        from: 2,
+        to: 1,
+        founder_birth: 0,
+    };
     for (header, reason) in [
-        (Header { protocol: 99, ..good.clone() }, "peer protocol version 99 is not supported, only 1"),
-        (Header { cluster: "x".to_owned(), ..good.clone() }, "this member belongs to cluster test, not to x"),
+        (
+            Header { protocol: 99, ..good.clone() },
+            "peer protocol version 99 is not supported, only 1",
+        ),
+        (
+            Header { cluster: "x".to_owned(), ..good.clone() },
+            "this member belongs to cluster test, not to x",
+        ),
         (Header { to: 5, ..good.clone() }, "this is member 1, not 5"),
     ] {
         let refused = client.pre_vote(ask(Some(header))).await.expect_err(reason);
         assert_eq!((refused.code(), refused.message()), (Code::FailedPrecondition, reason));
     }
-    assert_eq!(client.pre_vote(ask(None)).await.expect_err("no header").code(), Code::FailedPrecondition);
+    assert_eq!(
+        client.pre_vote(ask(None)).await.expect_err("no header").code(),
+        Code::FailedPrecondition
+    );
     let answer = client.pre_vote(ask(Some(good))).await.expect("an answer").into_inner();
     assert!(!answer.granted, "its log is longer");
 }
@@ -78,8 +93,15 @@ async fn a_message_that_needs_no_answer_gets_one_only_when_refused() {
     };
     // Each term is above any that the member has reached by an election of its own; but for the last one.
     let requests = [(100, true), (200, true), (300, false), (400, false), (500, true), (1, true)];
-    let requests = futures::stream::iter(requests.map(|(term, needs_no_answer)| append(term, needs_no_answer)));
-    let answers = client(&cluster, MASTERS_GROUP).await.append(requests).await.unwrap().into_inner();
-    let summary = |answer: AppendResponse| (matches!(answer.result, Some(Answer::Stored(_))), answer.skipped);
-    assert_eq!(answers.map_ok(summary).try_collect::<Vec<_>>().await.unwrap(), [(true, 2), (true, 0), (false, 1)]);
+    let requests = futures::stream::iter(
+        requests.map(|(term, needs_no_answer)| append(term, needs_no_answer)),
+    );
+    let answers =
+        client(&cluster, MASTERS_GROUP).await.append(requests).await.unwrap().into_inner();
+    let summary =
+        |answer: AppendResponse| (matches!(answer.result, Some(Answer::Stored(_))), answer.skipped);
+    assert_eq!(
+        answers.map_ok(summary).try_collect::<Vec<_>>().await.unwrap(),
+        [(true, 2), (true, 0), (false, 1)]
+    );
 }

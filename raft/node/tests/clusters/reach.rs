@@ -12,7 +12,10 @@ use crate::durations::{SEVERAL_ELECTIONS, start_steady};
 async fn assert_term_lasts(cluster: &Cluster, leader: u64) {
     let mut status = cluster.node(leader).status();
     let term = status.borrow().term;
-    assert!(timeout(SEVERAL_ELECTIONS, status.wait_for(|now| now.term != term)).await.is_err(), "leadership flaps");
+    assert!(
+        timeout(SEVERAL_ELECTIONS, status.wait_for(|now| now.term != term)).await.is_err(),
+        "leadership flaps"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -31,8 +34,11 @@ async fn a_leader_behind_a_closed_port_hands_over_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_priority_does_not_move_leadership_out_of_reach() {
     let mut cluster = Cluster::new(3);
-    let timing =
-        |leader_priority| Timing { leader_priority, election: Some(SEVERAL_ELECTIONS / 4), ..Timing::default() };
+    let timing = |leader_priority| Timing {
+        leader_priority,
+        election: Some(SEVERAL_ELECTIONS / 4),
+        ..Timing::default()
+    };
     cluster.timings = [100, 200, 100].map(timing).into();
     cluster.start_all().await;
     cluster.settle().await;
@@ -56,5 +62,8 @@ async fn a_leader_without_a_better_successor_stays_and_says_why() {
 
     cluster.create_one(leader).await;
     let status = cluster.node(leader).cluster_status(Instant::now() + TIMEOUT).await.unwrap();
-    assert!(status.members[follower as usize - 1].note.contains("cannot connect to the leader"), "{status:?}");
+    assert!(
+        status.members[follower as usize - 1].note.contains("cannot connect to the leader"),
+        "{status:?}"
+    );
 }

@@ -17,12 +17,17 @@ fn listed(status: &StoreStatus) -> Addresses {
 }
 
 async fn wait_listed(node: &Arc<Node>, expected: &Addresses, why: &str) {
-    sees_soon(node, &format!("{why}: {expected:?} is listed"), |now| listed(now) == *expected).await;
+    sees_soon(node, &format!("{why}: {expected:?} is listed"), |now| listed(now) == *expected)
+        .await;
 }
 
 /// Kills all members, moves some, and starts all again. Those in `told` are started with the new addresses of all, the
 /// others with the old ones and their own.
-async fn move_and_restart(cluster: &mut Cluster, moves: impl FnOnce(&mut Cluster), told: &[u64]) -> Addresses {
+async fn move_and_restart(
+    cluster: &mut Cluster,
+    moves: impl FnOnce(&mut Cluster),
+    told: &[u64],
+) -> Addresses {
     let slots = 1..=cluster.nodes.len() as u64;
     let before: Vec<NodeConfig> = slots.clone().map(|slot| cluster.config(slot)).collect();
     let ids: Vec<u64> = cluster.running().map(|node| node.id()).collect();
@@ -40,8 +45,11 @@ async fn move_and_restart(cluster: &mut Cluster, moves: impl FnOnce(&mut Cluster
     let configs: Vec<NodeConfig> = configs.collect();
     let addresses = |config: &NodeConfig| (config.peer_address.clone(), config.api_address.clone());
     let expected = ids.iter().copied().zip(configs.iter().map(addresses)).collect();
-    let started = futures::future::join_all(configs.into_iter().map(|config| cluster.try_start(config))).await;
-    cluster.nodes = started.into_iter().map(|node| Some(node.expect("a member that starts"))).collect();
+    let started =
+        futures::future::join_all(configs.into_iter().map(|config| cluster.try_start(config)))
+            .await;
+    cluster.nodes =
+        started.into_iter().map(|node| Some(node.expect("a member that starts"))).collect();
     assert_eq!(cluster.running().map(|node| node.id()).collect::<Vec<_>>(), ids, "ids stay");
     expected
 }

@@ -29,7 +29,10 @@ async fn every_member_takes_writes_and_reads_those_of_others() {
     for writer in 1..=3 {
         let name = cluster.create_one(writer).await;
         for reader in 1..=3 {
-            assert!(sees(cluster.node(reader), &name).await, "written at {writer}, read at {reader}");
+            assert!(
+                sees(cluster.node(reader), &name).await,
+                "written at {writer}, read at {reader}"
+            );
         }
     }
 }
@@ -59,7 +62,9 @@ async fn all_members_have_the_same_state_after_a_load() {
         let node = cluster.node(w % 3 + 1).clone();
         tokio::spawn(async move {
             for n in 0..20 {
-                create(&node, &format!("w{w}-{n}"), Instant::now() + TIMEOUT).await.expect("a write");
+                create(&node, &format!("w{w}-{n}"), Instant::now() + TIMEOUT)
+                    .await
+                    .expect("a write");
             }
         })
     });
@@ -76,7 +81,11 @@ async fn all_members_have_the_same_state_after_a_load() {
     );
     let mut hashes = BTreeMap::new();
     for id in 1..=3 {
-        let snapshot = cluster.node(id).read(ReadLevel::Linearizable, Instant::now() + TIMEOUT).await.expect("a read");
+        let snapshot = cluster
+            .node(id)
+            .read(ReadLevel::Linearizable, Instant::now() + TIMEOUT)
+            .await
+            .expect("a read");
         assert_eq!(snapshot.count(b"/registry/core/configmaps/"), 1200);
         hashes.insert(id, (snapshot.revision(), snapshot.hash()));
     }
@@ -183,7 +192,8 @@ async fn no_write_fails_at_the_survivors_of_a_killed_leader() {
     let mut cluster = Cluster::start(3).await;
     for round in 0..5 {
         let leader = cluster.leader().await;
-        let survivors: Vec<_> = (1..=3).filter(|id| *id != leader).map(|id| cluster.node(id).clone()).collect();
+        let survivors: Vec<_> =
+            (1..=3).filter(|id| *id != leader).map(|id| cluster.node(id).clone()).collect();
         let load = Load::start(&survivors, &format!("r{round}"));
         tokio::time::sleep(Duration::from_millis(200)).await;
         let killed = Instant::now();
@@ -191,7 +201,9 @@ async fn no_write_fails_at_the_survivors_of_a_killed_leader() {
         let dying = tokio::spawn(async move { dead.kill().await });
         let new = cluster.leader_other_than(leader).await;
         let elected = killed.elapsed();
-        create(cluster.node(new), &format!("after{round}"), Instant::now() + TIMEOUT).await.expect("a write");
+        create(cluster.node(new), &format!("after{round}"), Instant::now() + TIMEOUT)
+            .await
+            .expect("a write");
         let written = killed.elapsed();
         tokio::time::sleep(Duration::from_millis(200)).await;
         let (names, longest, failures) = load.stop().await;
@@ -200,7 +212,11 @@ async fn no_write_fails_at_the_survivors_of_a_killed_leader() {
             names.len()
         );
         assert_eq!(failures, 0, "no write at a survivor fails");
-        let snapshot = cluster.node(new).read(ReadLevel::Linearizable, Instant::now() + TIMEOUT).await.expect("a read");
+        let snapshot = cluster
+            .node(new)
+            .read(ReadLevel::Linearizable, Instant::now() + TIMEOUT)
+            .await
+            .expect("a read");
         for name in &names {
             assert_eq!(snapshot.get(&key(name)).expect("an acknowledged write").version, 1);
         }
@@ -216,7 +232,8 @@ async fn reads_see_acknowledged_writes_through_elections() {
     let mut cluster = Cluster::start(3).await;
     for round in 0..4 {
         let leader = cluster.leader().await;
-        let survivors: Vec<_> = (1..=3).filter(|id| *id != leader).map(|id| cluster.node(id).clone()).collect();
+        let survivors: Vec<_> =
+            (1..=3).filter(|id| *id != leader).map(|id| cluster.node(id).clone()).collect();
         let stop = Arc::new(AtomicBool::new(false));
         let checkers: Vec<_> = (0..8)
             .map(|n| {
@@ -227,7 +244,10 @@ async fn reads_see_acknowledged_writes_through_elections() {
                     while !stop.load(Ordering::Relaxed) {
                         let name = format!("c{round}-{n}-{count}");
                         create(&writer, &name, Instant::now() + TIMEOUT).await.expect("a write");
-                        assert!(sees(&reader, &name).await, "{name} was acknowledged and is not read");
+                        assert!(
+                            sees(&reader, &name).await,
+                            "{name} was acknowledged and is not read"
+                        );
                         count += 1;
                     }
                     count
@@ -255,7 +275,8 @@ async fn wait_ready(cluster: &Cluster, id: u64) {
 async fn a_leader_hands_over_before_it_stops() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
-    let survivors: Vec<_> = (1..=3).filter(|id| *id != leader).map(|id| cluster.node(id).clone()).collect();
+    let survivors: Vec<_> =
+        (1..=3).filter(|id| *id != leader).map(|id| cluster.node(id).clone()).collect();
     let load = Load::start(&survivors, "handover");
     tokio::time::sleep(Duration::from_millis(100)).await;
     let started = Instant::now();
@@ -291,10 +312,14 @@ async fn a_follower_that_lags_behind_the_log_gets_a_snapshot() {
     let restarted = cluster.start_one(follower).await;
     wait_ready(&cluster, follower).await;
     assert!(sees(&restarted, "s0").await && sees(&restarted, "s999").await);
-    assert!(restarted.metrics().snapshots_installed.load(Ordering::Relaxed) >= 1, "it came by snapshot");
+    assert!(
+        restarted.metrics().snapshots_installed.load(Ordering::Relaxed) >= 1,
+        "it came by snapshot"
+    );
     let name = cluster.create_one(follower).await;
     assert!(sees(&node, &name).await);
-    let hashes: Vec<_> = cluster.running().map(|n| (n.snapshot().revision(), n.snapshot().hash())).collect();
+    let hashes: Vec<_> =
+        cluster.running().map(|n| (n.snapshot().revision(), n.snapshot().hash())).collect();
     assert!(hashes.iter().all(|(r, h)| hashes[0].0 != *r || hashes[0].1 == *h), "{hashes:?}");
     // And once more from its own disk.
     cluster.kill(follower).await;
@@ -340,7 +365,10 @@ async fn a_proposal_beyond_the_limit_is_refused() {
     cluster.start_all().await;
     let commands: Vec<Command> = (0..10).map(|n| create_command(&format!("x{n}"))).collect();
     let refused = cluster.node(1).propose(commands, Instant::now() + TIMEOUT).await;
-    assert!(matches!(refused, Err(ProposeError::NotApplied(Rejection::TooLarge { limit: 100, .. }))), "{refused:?}");
+    assert!(
+        matches!(refused, Err(ProposeError::NotApplied(Rejection::TooLarge { limit: 100, .. }))),
+        "{refused:?}"
+    );
     cluster.create_one(1).await;
 }
 
@@ -379,7 +407,9 @@ async fn throughput() {
                 tokio::spawn(async move {
                     let mut count = 0_u64;
                     while Instant::now() < until {
-                        node.read(ReadLevel::Linearizable, Instant::now() + TIMEOUT).await.expect("a read");
+                        node.read(ReadLevel::Linearizable, Instant::now() + TIMEOUT)
+                            .await
+                            .expect("a read");
                         count += 1;
                     }
                     count

@@ -27,10 +27,19 @@ fn record(name: &str, revision: u64, lease: i64) -> (RevisionKey, VersionRecord)
 }
 
 fn restored_state() -> RestoredState {
-    let scalars = Scalars { revision: REVISION, compacted: REVISION, epoch: 4, grants: 1, ..Scalars::default() };
-    let versions = (0..2500).map(|n| record(&format!("old{n}"), 1_000_000_000 + n / 10, i64::from(n == 0) * 9));
+    let scalars = Scalars {
+        revision: REVISION,
+        compacted: REVISION,
+        epoch: 4,
+        grants: 1,
+        ..Scalars::default()
+    };
+    let versions = (0..2500)
+        .map(|n| record(&format!("old{n}"), 1_000_000_000 + n / 10, i64::from(n == 0) * 9));
     // Several versions share a revision, as after a transaction.
-    let versions = versions.zip(0..).map(|((place, record), n)| (RevisionKey { sub: n % 10, ..place }, record));
+    let versions = versions
+        .zip(0..)
+        .map(|((place, record), n)| (RevisionKey { sub: n % 10, ..place }, record));
     RestoredState {
         scalars,
         versions: versions.collect(),
@@ -45,14 +54,20 @@ async fn a_new_cluster_has_the_restored_state() {
         let mut cluster = Cluster::new(size);
         for id in 1..=size {
             let config = cluster.config(id);
-            restore(&config.data_dir, &config.initial_members, config.keyring, &restored_state()).expect("a folder");
+            restore(&config.data_dir, &config.initial_members, config.keyring, &restored_state())
+                .expect("a folder");
         }
         cluster.start_all().await;
         let leader = cluster.leader().await;
         for id in 1..=size {
             let node = cluster.node(id);
-            let snapshot = node.read(ReadLevel::Linearizable, Instant::now() + TIMEOUT).await.expect("a read");
-            assert_eq!((snapshot.revision(), snapshot.range(b"", None).count()), (REVISION, 2500), "at {id}");
+            let snapshot =
+                node.read(ReadLevel::Linearizable, Instant::now() + TIMEOUT).await.expect("a read");
+            assert_eq!(
+                (snapshot.revision(), snapshot.range(b"", None).count()),
+                (REVISION, 2500),
+                "at {id}"
+            );
             assert_eq!(snapshot.attached(9).collect::<Vec<_>>(), [&key("old0")]);
             let past = node.read(ReadLevel::Exact(REVISION - 1), Instant::now() + TIMEOUT).await;
             assert!(matches!(past, Err(ReadError::Compacted { floor: REVISION, .. })), "{past:?}");
@@ -77,14 +92,20 @@ async fn a_new_cluster_has_the_restored_state() {
 async fn an_emptied_member_of_a_restored_cluster_gets_a_new_id() {
     let mut cluster = Cluster::new(3);
     let identity = |cluster: &Cluster, id: u64| {
-        Identity::read(&cluster.config(id).data_dir).expect("a readable identity").expect("an identity")
+        Identity::read(&cluster.config(id).data_dir)
+            .expect("a readable identity")
+            .expect("an identity")
     };
     for id in 1..=3 {
         let config = cluster.config(id);
-        restore(&config.data_dir, &config.initial_members, config.keyring, &restored_state()).expect("a folder");
+        restore(&config.data_dir, &config.initial_members, config.keyring, &restored_state())
+            .expect("a folder");
     }
     let born = identity(&cluster, 1).birth;
-    assert!(born != 0 && (2..=3).all(|id| identity(&cluster, id).birth == born), "one restore, one birth");
+    assert!(
+        born != 0 && (2..=3).all(|id| identity(&cluster, id).birth == born),
+        "one restore, one birth"
+    );
     cluster.start_all().await;
     let settled = Identity { cluster: "test".to_owned(), member: 2, birth: born };
     assert_eq!(identity(&cluster, 2), settled, "the first start says whose it is");
@@ -107,12 +128,19 @@ async fn an_emptied_member_of_a_restored_cluster_gets_a_new_id() {
     }
     let config = cluster.config(1);
     raft_node::recover(&config.data_dir, config.keyring, "another").await.expect("a recovery");
-    assert_eq!(identity(&cluster, 1), Identity { cluster: "another".to_owned(), member: 1, birth: born });
+    assert_eq!(
+        identity(&cluster, 1),
+        Identity { cluster: "another".to_owned(), member: 1, birth: born }
+    );
     cluster.cluster_id = "another".to_owned();
     let survivor = cluster.start_one(1).await;
     assert!(sees(&survivor, "old7").await);
     std::fs::remove_dir_all(cluster.config(3).data_dir).expect("an emptied folder");
-    assert_eq!(cluster.start_one(3).await.id(), 5, "the emptied one is taken in, under an id never used");
+    assert_eq!(
+        cluster.start_one(3).await.id(),
+        5,
+        "the emptied one is taken in, under an id never used"
+    );
 }
 
 #[test]
@@ -123,21 +151,39 @@ fn a_restore_overwrites_nothing_and_leaves_no_partial_folder() {
     let refused = restore(folder.path(), members, keyring(), &restored_state());
     assert!(matches!(refused, Err(RestoreError::Exists(_))), "{refused:?}");
     let target = folder.path().join("data");
-    let sealed = Payload::Sealed { key_id: 7, nonce: [0; 12], ciphertext: Bytes::from_static(b"?"), splice_at: 99 };
+    let sealed = Payload::Sealed {
+        key_id: 7,
+        nonce: [0; 12],
+        ciphertext: Bytes::from_static(b"?"),
+        splice_at: 99,
+    };
     let mut bad = restored_state();
     bad.versions[5].1.payload = Some(sealed);
     let refused = restore(&target, members, keyring(), &bad).map_err(|e| e.to_string());
-    assert!(refused.as_ref().is_err_and(|e| e.contains("/old5 cannot be decrypted")), "{refused:?}");
-    assert!(matches!(restore(&target, &[], keyring(), &restored_state()), Err(RestoreError::Members(_))));
+    assert!(
+        refused.as_ref().is_err_and(|e| e.contains("/old5 cannot be decrypted")),
+        "{refused:?}"
+    );
+    assert!(matches!(
+        restore(&target, &[], keyring(), &restored_state()),
+        Err(RestoreError::Members(_))
+    ));
     assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 0);
     restore(&target, members, keyring(), &restored_state()).expect("a folder");
-    assert!(matches!(restore(&target, members, keyring(), &restored_state()), Err(RestoreError::Exists(_))));
+    assert!(matches!(
+        restore(&target, members, keyring(), &restored_state()),
+        Err(RestoreError::Exists(_))
+    ));
 }
 
 /// Waits until all running members have a lineage, which must be the same.
 async fn lineage(cluster: &Cluster) -> Lineage {
-    let of_all =
-        || cluster.running().map(|node| node.snapshot().cluster_metadata().lineage(node.cluster_id())).collect();
+    let of_all = || {
+        cluster
+            .running()
+            .map(|node| node.snapshot().cluster_metadata().lineage(node.cluster_id()))
+            .collect()
+    };
     let mut all: Vec<Lineage> = wait_for("the lineage", of_all).await;
     all.dedup();
     assert_eq!(all.len(), 1, "{all:?}");
@@ -153,7 +199,8 @@ async fn founding_restore_and_recovery_each_draw_a_lineage() {
     let mut cluster = Cluster::new(3);
     let state = RestoredState { parent: Some(founded.clone()), ..restored_state() };
     for config in (1..=3).map(|id| cluster.config(id)) {
-        restore(&config.data_dir, &config.initial_members, config.keyring, &state).expect("a directory");
+        restore(&config.data_dir, &config.initial_members, config.keyring, &state)
+            .expect("a directory");
     }
     cluster.start_all().await;
     let restored = lineage(&cluster).await;

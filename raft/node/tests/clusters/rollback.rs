@@ -94,13 +94,17 @@ async fn a_majority_that_went_back_does_not_start_and_keeps_its_data() {
         copy_folder(&data.with_extension("copy"), &data);
     }
     let data = victims.iter().map(|victim| cluster.config(*victim).data_dir).collect::<Vec<_>>();
-    let starting = victims.iter().map(|victim| Box::pin(cluster.try_start(cluster.config(*victim))));
+    let starting =
+        victims.iter().map(|victim| Box::pin(cluster.try_start(cluster.config(*victim))));
     let mut starting = futures::future::select_all(starting);
     tokio::select! {
         _ = &mut starting => panic!("one of them has started"),
         () = wait_for("both fences", || data.iter().all(|data| data.join("fenced").exists()).then_some(())) => {}
     }
-    assert!(tokio::time::timeout(Duration::from_secs(1), starting).await.is_err(), "one of them has started");
+    assert!(
+        tokio::time::timeout(Duration::from_secs(1), starting).await.is_err(),
+        "one of them has started"
+    );
     for data in data {
         assert!(data.join("log").exists() && !data.join("damaged").exists(), "the data are kept");
     }
@@ -131,7 +135,8 @@ async fn a_restored_member_that_starts_isolated_hears_its_witness() {
     }
     cluster.start_one(victim).await;
     // Longer than the wait for witnesses, which must not pass in isolation.
-    let elected = tokio::time::timeout(Duration::from_secs(2), cluster.leader_other_than(witness)).await;
+    let elected =
+        tokio::time::timeout(Duration::from_secs(2), cluster.leader_other_than(witness)).await;
     assert!(elected.is_err(), "{elected:?} leads without the acknowledged writes");
     cluster.faults.heal();
     let (who, why) = wait_for("the fence", || exits.lock().expect("a list").first().cloned()).await;

@@ -11,15 +11,17 @@ use raft_state::{Attribution, ClusterSetting, Command, Outcome, Refusal};
 use crate::cluster::{Cluster, TIMEOUT, create_command, sees, wait_for};
 
 async fn wait_for_setting(cluster: &Cluster, members: &[u64], setting: ClusterSetting, value: u64) {
-    let has_it = |id: &u64| cluster.node(*id).snapshot().cluster_metadata().setting(setting) == Some(value);
+    let has_it =
+        |id: &u64| cluster.node(*id).snapshot().cluster_metadata().setting(setting) == Some(value);
     wait_for("the setting is stored", || members.iter().all(has_it).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn level_and_budget_outlast_a_power_cut_and_a_member() {
     let mut cluster = Cluster::start(3).await;
-    let set_memory =
-        |cluster: &Cluster, id, bytes| cluster.node(id).metrics().memory_limit_bytes.store(bytes, Ordering::Relaxed);
+    let set_memory = |cluster: &Cluster, id, bytes| {
+        cluster.node(id).metrics().memory_limit_bytes.store(bytes, Ordering::Relaxed)
+    };
     cluster.create_one(1).await;
     for (id, bytes) in [(1, 1 << 30), (2, 1 << 30), (3, 800)] {
         set_memory(&cluster, id, bytes);
@@ -29,23 +31,30 @@ async fn level_and_budget_outlast_a_power_cut_and_a_member() {
     for id in 1..=3 {
         cluster.kill(id).await;
     }
-    let (one, two) = tokio::join!(cluster.try_start(cluster.config(1)), cluster.try_start(cluster.config(2)));
+    let (one, two) =
+        tokio::join!(cluster.try_start(cluster.config(1)), cluster.try_start(cluster.config(2)));
     cluster.nodes = vec![one.ok(), two.ok(), None];
     set_memory(&cluster, 1, 1 << 30);
     cluster.leader().await;
     for node in cluster.running() {
         // A command of a higher level waits for the new leader's check.
-        let outcomes = node.propose(vec![Command::Objects(Vec::new())], Instant::now() + TIMEOUT).await;
+        let outcomes =
+            node.propose(vec![Command::Objects(Vec::new())], Instant::now() + TIMEOUT).await;
         assert_eq!(outcomes, Ok(vec![Outcome::Refused(Refusal::NotFound)]));
         assert_eq!(node.levels().cluster(), FEATURE_LEVEL);
         assert_eq!(node.memory_usage().expect("a budget").budget_bytes, default_budget(800));
     }
     let refused = cluster.create(1, "more").await;
-    assert!(matches!(refused, Err(ProposeError::NotApplied(Rejection::ReadOnly(_)))), "{refused:?}");
+    assert!(
+        matches!(refused, Err(ProposeError::NotApplied(Rejection::ReadOnly(_)))),
+        "{refused:?}"
+    );
     cluster.start_one(3).await;
     set_memory(&cluster, 3, 1 << 29);
     // The leader refuses by its own budget, and any member may lead.
-    let has_it = |id| cluster.node(id).memory_usage().is_some_and(|it| it.budget_bytes == default_budget(1 << 29));
+    let has_it = |id| {
+        cluster.node(id).memory_usage().is_some_and(|it| it.budget_bytes == default_budget(1 << 29))
+    };
     wait_for("all have the new budget", || (1..=3).all(has_it).then_some(())).await;
     cluster.create(1, "more").await.expect("there is room again");
 }
@@ -53,7 +62,8 @@ async fn level_and_budget_outlast_a_power_cut_and_a_member() {
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_of_a_cut_off_member_follow_a_lowered_level() {
     let mut cluster = Cluster::start(3).await;
-    wait_for_setting(&cluster, &[1, 2, 3], ClusterSetting::FeatureLevel, FEATURE_LEVEL.into()).await;
+    wait_for_setting(&cluster, &[1, 2, 3], ClusterSetting::FeatureLevel, FEATURE_LEVEL.into())
+        .await;
     let away = cluster.follower().await;
     let others: Vec<u64> = (1..=3).filter(|id| *id != away).collect();
     others.iter().for_each(|other| cluster.faults.cut(away, *other));
@@ -72,6 +82,9 @@ async fn writes_of_a_cut_off_member_follow_a_lowered_level() {
     ];
     wait_for("it has a leader", || node.status().borrow().ready.then_some(())).await;
     let outcomes = node.propose(commands, Instant::now() + TIMEOUT).await.expect("outcomes");
-    assert!(matches!(outcomes[..], [Outcome::Done { .. }, Outcome::Refused(Refusal::Conflict { .. })]), "{outcomes:?}");
+    assert!(
+        matches!(outcomes[..], [Outcome::Done { .. }, Outcome::Refused(Refusal::Conflict { .. })]),
+        "{outcomes:?}"
+    );
     assert!(sees(cluster.node(others[1]), "attributed").await && !sees(node, "atomic").await);
 }

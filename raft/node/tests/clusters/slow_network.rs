@@ -20,7 +20,8 @@ async fn a_leader_stays_and_reads_succeed_on_a_slow_network() {
         // Nothing is written meanwhile, so that heartbeats alone keep the leader.
         tokio::time::sleep(CALM).await;
         let reader = cluster.follower().await;
-        let read = cluster.node(reader).read(ReadLevel::Linearizable, Instant::now() + TIMEOUT).await;
+        let read =
+            cluster.node(reader).read(ReadLevel::Linearizable, Instant::now() + TIMEOUT).await;
         assert!(read.is_ok(), "no read is confirmed");
         let after = cluster.statuses();
         if before.iter().zip(&after).all(|(before, after)| before.term == after.term) {
@@ -52,10 +53,19 @@ const LANES: usize = 3;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_are_open_before_they_are_needed() {
     let cluster = Cluster::start_delayed(3, DELAY).await;
-    let connected = || cluster.proxies().iter().all(|proxy| proxy.connections() >= 2 * LANES).then_some(());
+    let connected =
+        || cluster.proxies().iter().all(|proxy| proxy.connections() >= 2 * LANES).then_some(());
     wait_for("a connection from each member to each other", connected).await;
     let broken: Vec<usize> = cluster.proxies().iter().map(|proxy| proxy.break_all()).collect();
-    let renewed =
-        || cluster.proxies().iter().zip(&broken).all(|(proxy, before)| proxy.accepted() >= before + 2 * LANES);
-    wait_for("another connection from each member to each other", || renewed().then(connected).flatten()).await;
+    let renewed = || {
+        cluster
+            .proxies()
+            .iter()
+            .zip(&broken)
+            .all(|(proxy, before)| proxy.accepted() >= before + 2 * LANES)
+    };
+    wait_for("another connection from each member to each other", || {
+        renewed().then(connected).flatten()
+    })
+    .await;
 }

@@ -20,14 +20,20 @@ async fn killed_while_installing() -> (Cluster, u64) {
     let (leader, victim) = (cluster.leader().await, cluster.follower().await);
     cluster.fill(leader, "a").await;
     let built = cluster.node(victim).metrics();
-    wait_for("a snapshot of its own", || (built.snapshots_built.load(Ordering::Relaxed) > 0).then_some(())).await;
+    wait_for("a snapshot of its own", || {
+        (built.snapshots_built.load(Ordering::Relaxed) > 0).then_some(())
+    })
+    .await;
     cluster.kill(victim).await;
     let data = cluster.config(victim).data_dir;
     let before = data.with_extension("before");
     copy_folder(&data, &before);
     cluster.fill(leader, "b").await;
     let again = cluster.start_one(victim).await;
-    wait_for("the snapshot", || (again.metrics().snapshots_installed.load(Ordering::Relaxed) > 0).then_some(())).await;
+    wait_for("the snapshot", || {
+        (again.metrics().snapshots_installed.load(Ordering::Relaxed) > 0).then_some(())
+    })
+    .await;
     drop(again);
     cluster.kill(victim).await;
     for later in ["log", "snapshots"] {
@@ -61,7 +67,8 @@ async fn a_member_killed_during_an_install_sends_a_new_snapshot() {
     cluster.wait_rejoined(wiped).await;
     // Until the voters have changed, the member that it was counts among them.
     let mut status = node.status();
-    let changed = status.wait_for(|s| s.members.iter().all(|member| member.id != wiped || !member.voter));
+    let changed =
+        status.wait_for(|s| s.members.iter().all(|member| member.id != wiped || !member.voter));
     tokio::time::timeout(TIMEOUT, changed).await.expect("in time").expect("a status");
     let third = (1..=3).find(|id| *id != victim && *id != wiped).expect("the third");
     cluster.kill(third).await;

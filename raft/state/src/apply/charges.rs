@@ -24,7 +24,9 @@ impl Unwritten {
     /// Whether a command may read or write one of these quotas, other than by a charge.
     pub(super) fn concerns(&self, command: &Command) -> bool {
         match command.unattributed() {
-            Command::Object(write) | Command::Charged(write, _) => self.usages.contains_key(&write.key),
+            Command::Object(write) | Command::Charged(write, _) => {
+                self.usages.contains_key(&write.key)
+            }
             _ => !self.usages.is_empty(),
         }
     }
@@ -32,8 +34,10 @@ impl Unwritten {
     /// Takes note of the attribution of a command that was applied.
     pub(super) fn attribute(&mut self, by: Option<&Attribution>, command: &Command) {
         if self.attribution.is_none() && matches!(command.unattributed(), Command::Charged(..)) {
-            let of_quotas =
-                |by: &Attribution| Attribution { authors: by.authors.last().cloned().into_iter().collect(), ..*by };
+            let of_quotas = |by: &Attribution| Attribution {
+                authors: by.authors.last().cloned().into_iter().collect(),
+                ..*by
+            };
             self.attribution = by.map(of_quotas);
         }
     }
@@ -57,7 +61,9 @@ impl State {
             let conflict = || Refusal::Conflict { mod_revision: stored.mod_revision };
             let (sums, read) = match self.unwritten.usages.get(&charge.key) {
                 Some(usage) => (usage.sums(charge), None),
-                None => Usage::of(stored).map(|usage| (usage.sums(charge), Some(usage))).ok_or_else(conflict)?,
+                None => Usage::of(stored)
+                    .map(|usage| (usage.sums(charge), Some(usage)))
+                    .ok_or_else(conflict)?,
             };
             accepted.push((&charge.key, sums.ok_or_else(conflict)?, read));
         }
@@ -78,10 +84,15 @@ impl State {
         for (key, usage) in usages {
             let mut change = Change::at(self.live.scalars.revision + 1);
             let (payload, previous) = (usage.payload(), self.live.get(&key).cloned());
-            self.put(&mut change, key, payload, 0, previous).expect("plain JSON, whose revision goes where it was");
+            self.put(&mut change, key, payload, 0, previous)
+                .expect("plain JSON, whose revision goes where it was");
             self.commit(change, applied);
         }
-        self.history.record(attribution.as_ref(), &applied.events[first_event..], &mut applied.delta.history);
+        self.history.record(
+            attribution.as_ref(),
+            &applied.events[first_event..],
+            &mut applied.delta.history,
+        );
     }
 
     /// Keeps [`Snapshot::contended_quota`](crate::Snapshot::contended_quota) current after these writes.
@@ -90,9 +101,13 @@ impl State {
             let is_same = |(quota, _): &mut (Arc<Entry>, u32)| *quota.key == *write.key;
             match outcome {
                 Outcome::Refused(Refusal::Conflict { .. }) => {
-                    let losses =
-                        self.live.lost_updates.take_if(is_same).map_or(1, |(_, before)| before.saturating_add(1));
-                    self.live.lost_updates = self.live.get(&write.key).map(|quota| (quota.clone(), losses));
+                    let losses = self
+                        .live
+                        .lost_updates
+                        .take_if(is_same)
+                        .map_or(1, |(_, before)| before.saturating_add(1));
+                    self.live.lost_updates =
+                        self.live.get(&write.key).map(|quota| (quota.clone(), losses));
                 }
                 Outcome::Refused(_) => {}
                 _ => drop(self.live.lost_updates.take_if(is_same)),
@@ -123,7 +138,11 @@ mod tests {
         fn apply(&mut self, commands: Vec<Command>) -> ApplyResult {
             let stamp = |command| {
                 self.1 += 1;
-                SequencedCommand { id: CommandId { boot: 1, sequence: self.1 }, low_water: 0, command }
+                SequencedCommand {
+                    id: CommandId { boot: 1, sequence: self.1 },
+                    low_water: 0,
+                    command,
+                }
             };
             let stamped: Vec<_> = commands.into_iter().map(stamp).collect();
             self.0.apply(&stamped)
@@ -136,7 +155,10 @@ mod tests {
         }
 
         fn create(&self, key: &str) -> Command {
-            Command::Charged(write(key, Expect::Absent, "{}".to_owned()), vec![self.charge().unwrap()])
+            Command::Charged(
+                write(key, Expect::Absent, "{}".to_owned()),
+                vec![self.charge().unwrap()],
+            )
         }
 
         fn has_quota(&self, hard: &str, used: &str) -> bool {
@@ -145,7 +167,8 @@ mod tests {
     }
 
     fn quota(hard: &str, used: &str) -> String {
-        let status = format!(r#"{{"hard":{{"pods":"{hard}"}},"used":{{"cpu":"1500m","pods":"{used}"}}}}"#);
+        let status =
+            format!(r#"{{"hard":{{"pods":"{hard}"}},"used":{{"cpu":"1500m","pods":"{used}"}}}}"#);
         format!(r#"{{"metadata":{{"fieldsV1":{{"used":{{}}}}}},"status":{status}}}"#)
     }
 
@@ -182,8 +205,13 @@ mod tests {
     #[test]
     fn a_count_from_before_a_charge_loses_until_it_is_given_way() {
         let mut log = Log::with_quota("1");
-        let outcomes = log.apply(vec![log.create("a"), set_quota(Expect::At(2), "3", "0"), log.create("b")]).outcomes;
-        assert_eq!((outcomes, log.has_quota("3", "3")), (vec![done(3), conflict(4), done(5)], true));
+        let outcomes = log
+            .apply(vec![log.create("a"), set_quota(Expect::At(2), "3", "0"), log.create("b")])
+            .outcomes;
+        assert_eq!(
+            (outcomes, log.has_quota("3", "3")),
+            (vec![done(3), conflict(4), done(5)], true)
+        );
         for contended in [None, Some(6)] {
             assert_eq!(log.apply(vec![set_quota(Expect::At(2), "3", "0")]).outcomes, [conflict(6)]);
             assert_eq!(log.0.live.contended_quota().map(|quota| quota.mod_revision), contended);
@@ -196,24 +224,34 @@ mod tests {
     fn a_charge_survives_a_count_but_no_other_change() {
         for (hard, expected, used) in [("3", done(4), "1"), ("4", conflict(3), "0")] {
             let mut log = Log::with_quota("2");
-            let outcomes = log.apply(vec![set_quota(Expect::At(2), hard, "0"), log.create("a")]).outcomes;
+            let outcomes =
+                log.apply(vec![set_quota(Expect::At(2), hard, "0"), log.create("a")]).outcomes;
             assert_eq!((&outcomes[1], log.has_quota(hard, used)), (&expected, true));
         }
     }
 
     #[test]
     fn a_charge_of_many_resources_is_added_to_each() {
-        let names: Vec<_> = (0..50_000).map(|number| format!("requests.example.com/r{number:05}")).collect();
+        let names: Vec<_> =
+            (0..50_000).map(|number| format!("requests.example.com/r{number:05}")).collect();
         let quota = |used| {
-            let members: Vec<_> = names.iter().map(|name| format!(r#""{name}":"{used}""#)).collect();
+            let members: Vec<_> =
+                names.iter().map(|name| format!(r#""{name}":"{used}""#)).collect();
             format!(r#"{{"status":{{"used":{{{}}}}}}}"#, members.join(","))
         };
         let mut log = Log::with_quota("0");
         log.apply(vec![Command::Object(write(QUOTA, Expect::Any, quota(1)))]);
         let amount = Amount::parse("2").unwrap();
-        let items = names.iter().map(|name| ChargeItem { resource: name.clone(), amount, limit: u128::MAX }).collect();
-        let charge = Usage::of(log.0.live.get(QUOTA.as_bytes()).unwrap()).unwrap().charge(items).unwrap();
-        log.apply(vec![Command::Charged(write("a", Expect::Absent, "{}".to_owned()), vec![charge])]);
+        let items = names
+            .iter()
+            .map(|name| ChargeItem { resource: name.clone(), amount, limit: u128::MAX })
+            .collect();
+        let charge =
+            Usage::of(log.0.live.get(QUOTA.as_bytes()).unwrap()).unwrap().charge(items).unwrap();
+        log.apply(vec![Command::Charged(
+            write("a", Expect::Absent, "{}".to_owned()),
+            vec![charge],
+        )]);
         assert!(log.0.live.get(QUOTA.as_bytes()).unwrap().same_as(quota(3).as_bytes()));
     }
 

@@ -5,7 +5,12 @@ use crate::{Lease, Outcome, Refusal, State};
 use super::{ApplyResult, Change};
 
 impl State {
-    pub(super) fn grant(&mut self, id: i64, ttl_s: i64, applied: &mut ApplyResult) -> Result<Outcome, Refusal> {
+    pub(super) fn grant(
+        &mut self,
+        id: i64,
+        ttl_s: i64,
+        applied: &mut ApplyResult,
+    ) -> Result<Outcome, Refusal> {
         if id == 0 || ttl_s <= 0 {
             return Err(Refusal::BadLease);
         }
@@ -19,7 +24,11 @@ impl State {
         Ok(Outcome::LeaseGranted { grant: lease.grant, revision: self.live.scalars.revision })
     }
 
-    pub(super) fn revoke(&mut self, id: i64, applied: &mut ApplyResult) -> Result<Outcome, Refusal> {
+    pub(super) fn revoke(
+        &mut self,
+        id: i64,
+        applied: &mut ApplyResult,
+    ) -> Result<Outcome, Refusal> {
         self.live.lease(id).ok_or(Refusal::LeaseNotFound)?;
         Ok(self.end_lease(id, applied))
     }
@@ -41,7 +50,8 @@ impl State {
 
     /// Ends a lease and deletes its keys, all at one revision.
     fn end_lease(&mut self, id: i64, applied: &mut ApplyResult) -> Outcome {
-        let entries: Vec<_> = self.live.attached(id).filter_map(|key| self.live.get(key).cloned()).collect();
+        let entries: Vec<_> =
+            self.live.attached(id).filter_map(|key| self.live.get(key).cloned()).collect();
         let deleted = entries.len() as u64;
         let mut change = Change::at(self.live.scalars.revision + 1);
         self.delete_all(&mut change, entries);

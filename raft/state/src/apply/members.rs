@@ -11,8 +11,16 @@ impl State {
         Outcome::MemberIdAllocated { id }
     }
 
-    pub(super) fn set_token(&mut self, id: &str, token: Option<&JoinToken>, applied: &mut ApplyResult) -> Outcome {
-        self.change_cluster_metadata(ClusterMetadataChange::Token(id.to_owned(), token.cloned()), applied);
+    pub(super) fn set_token(
+        &mut self,
+        id: &str,
+        token: Option<&JoinToken>,
+        applied: &mut ApplyResult,
+    ) -> Outcome {
+        self.change_cluster_metadata(
+            ClusterMetadataChange::Token(id.to_owned(), token.cloned()),
+            applied,
+        );
         Outcome::JoinTokenSet
     }
 
@@ -24,7 +32,11 @@ impl State {
         claimed: &[u8; 32],
         applied: &mut ApplyResult,
     ) -> Result<Outcome, Refusal> {
-        let token = self.live.cluster_metadata.token(id).filter(|token| [unused, claimed].contains(&&token.hash));
+        let token = self
+            .live
+            .cluster_metadata
+            .token(id)
+            .filter(|token| [unused, claimed].contains(&&token.hash));
         let token = JoinToken { hash: *claimed, ..token.ok_or(Refusal::NotFound)?.clone() };
         Ok(self.set_token(id, Some(&token), applied))
     }
@@ -46,7 +58,11 @@ impl State {
         }
     }
 
-    fn change_cluster_metadata(&mut self, change: ClusterMetadataChange, applied: &mut ApplyResult) {
+    fn change_cluster_metadata(
+        &mut self,
+        change: ClusterMetadataChange,
+        applied: &mut ApplyResult,
+    ) {
         self.live.cluster_metadata.apply(&change);
         applied.delta.cluster_metadata.push(change);
     }
@@ -68,12 +84,24 @@ mod tests {
     fn allocated_ids_are_new_and_a_retry_allocates_none() {
         let mut state = State::new(Arc::new(NoKeys));
         state.membership_changed(&[], &[1, 2, 3], &mut crate::ApplyResult::default());
-        assert_eq!(apply(&mut state, 1, Command::AllocateMemberId), Outcome::MemberIdAllocated { id: 4 });
-        assert_eq!(apply(&mut state, 1, Command::AllocateMemberId), Outcome::MemberIdAllocated { id: 4 });
-        assert_eq!(apply(&mut state, 2, Command::AllocateMemberId), Outcome::MemberIdAllocated { id: 5 });
+        assert_eq!(
+            apply(&mut state, 1, Command::AllocateMemberId),
+            Outcome::MemberIdAllocated { id: 4 }
+        );
+        assert_eq!(
+            apply(&mut state, 1, Command::AllocateMemberId),
+            Outcome::MemberIdAllocated { id: 4 }
+        );
+        assert_eq!(
+            apply(&mut state, 2, Command::AllocateMemberId),
+            Outcome::MemberIdAllocated { id: 5 }
+        );
         // The id of a removed member is not allocated again.
         state.membership_changed(&[1, 2, 3, 5], &[1, 2, 3], &mut crate::ApplyResult::default());
-        assert_eq!(apply(&mut state, 3, Command::AllocateMemberId), Outcome::MemberIdAllocated { id: 6 });
+        assert_eq!(
+            apply(&mut state, 3, Command::AllocateMemberId),
+            Outcome::MemberIdAllocated { id: 6 }
+        );
         assert!(state.snapshot().cluster_metadata().is_retired(5));
         assert!(!state.snapshot().cluster_metadata().is_retired(4));
     }
@@ -82,7 +110,11 @@ mod tests {
     fn a_token_goes_to_the_first_that_claims_it() {
         let mut state = State::new(Arc::new(NoKeys));
         let token = crate::JoinToken { hash: [1; 32], replica: false, name: None, expires_s: 5 };
-        let claim = |by: u8| Command::ClaimJoinToken { id: "t".to_owned(), unused: [1; 32], claimed: [by; 32] };
+        let claim = |by: u8| Command::ClaimJoinToken {
+            id: "t".to_owned(),
+            unused: [1; 32],
+            claimed: [by; 32],
+        };
         let refused = Outcome::Refused(crate::Refusal::NotFound);
         assert_eq!(apply(&mut state, 1, claim(2)), refused);
         apply(&mut state, 2, Command::JoinToken { id: "t".to_owned(), token: Some(token) });

@@ -66,9 +66,14 @@ impl Premise {
     }
 
     /// Whether it holds in a state with these policies, and these mod revisions of keys.
-    pub(crate) fn holds(&self, policies: Policies, revision_of: impl Fn(&[u8]) -> Option<Revision>) -> bool {
+    pub(crate) fn holds(
+        &self,
+        policies: Policies,
+        revision_of: impl Fn(&[u8]) -> Option<Revision>,
+    ) -> bool {
         let is_live = |(key, at): &(Bytes, Revision)| revision_of(key) == Some(*at);
-        (self.policies == policies.digest || planted!(PoliciesNotCompared)) && self.versions.iter().all(is_live)
+        (self.policies == policies.digest || planted!(PoliciesNotCompared))
+            && self.versions.iter().all(is_live)
     }
 }
 
@@ -86,7 +91,11 @@ mod tests {
 
     fn version(key: &str, hard: u32, used: u32, revision: Revision) -> Arc<Entry> {
         let status = format!(r#"{{"hard":{{"pods":"{hard}"}},"used":{{"pods":"{used}"}}}}"#);
-        Arc::new(object(key, &format!(r#"{{"metadata":{{"name":"a"}},"status":{status}}}"#), revision))
+        Arc::new(object(
+            key,
+            &format!(r#"{{"metadata":{{"name":"a"}},"status":{status}}}"#),
+            revision,
+        ))
     }
 
     #[test]
@@ -120,6 +129,9 @@ mod tests {
         let (before, mut after) = (Snapshot::default(), Snapshot::default());
         after.put(version(BINDING, 0, 0, 2));
         after.remove(BINDING.as_bytes());
-        assert!(after.upholds(&Premise::new(before.policies(), Vec::new())) && before.policies() != after.policies());
+        assert!(
+            after.upholds(&Premise::new(before.policies(), Vec::new()))
+                && before.policies() != after.policies()
+        );
     }
 }

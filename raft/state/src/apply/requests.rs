@@ -6,7 +6,9 @@ use planted_bugs::planted;
 
 use super::ApplyResult;
 use crate::txn::OpResponses;
-use crate::{Command, Keyring, Lease, Outcome, Refusal, RequestId, RequestRecord, Snapshot, State, Txn};
+use crate::{
+    Command, Keyring, Lease, Outcome, Refusal, RequestId, RequestRecord, Snapshot, State, Txn,
+};
 
 impl State {
     pub(super) fn identified(
@@ -22,17 +24,32 @@ impl State {
         let revision_before = self.live.scalars.revision;
         let outcome = self.apply_one(command, applied);
         // The master builds a refused write of an object again, so that is not yet the outcome of the request.
-        let is_final = !matches!(outcome, Outcome::Refused(_)) || command.object_writes().is_empty();
+        let is_final =
+            !matches!(outcome, Outcome::Refused(_)) || command.object_writes().is_empty();
         if is_final && !planted!(RequestIdForgotten) {
-            let record = RequestRecord { id, revision_before, outcome: outcome.without_responses(), note: note.into() };
-            self.requests.add(record, self.live.scalars.compacted, &mut applied.delta.cluster_metadata);
+            let record = RequestRecord {
+                id,
+                revision_before,
+                outcome: outcome.without_responses(),
+                note: note.into(),
+            };
+            self.requests.add(
+                record,
+                self.live.scalars.compacted,
+                &mut applied.delta.cluster_metadata,
+            );
         }
         outcome
     }
 
     /// The responses that a transaction had when it was applied to `before`. Snapshots of the past have today's leases, so the
     /// caller names those that the transaction uses.
-    pub fn replay_txn(mut before: Snapshot, keyring: Arc<dyn Keyring>, txn: &Txn, leases: &[i64]) -> OpResponses {
+    pub fn replay_txn(
+        mut before: Snapshot,
+        keyring: Arc<dyn Keyring>,
+        txn: &Txn,
+        leases: &[i64],
+    ) -> OpResponses {
         for id in leases {
             before.set_lease(*id, Some(Lease { ttl_s: 1, grant: 0 }));
         }

@@ -2,7 +2,9 @@
 
 use planted_bugs::planted;
 
-use crate::txn::{Delete, Op, OpResponse, OpResponses, Put, RangeRead, RangeResult, Txn, TxnResult};
+use crate::txn::{
+    Delete, Op, OpResponse, OpResponses, Put, RangeRead, RangeResult, Txn, TxnResult,
+};
 use crate::{Outcome, Payload, Refusal, State};
 
 use super::{ApplyResult, Change};
@@ -34,7 +36,11 @@ impl State {
                     self.responses.results = results_before;
                     return Ok(Outcome::Txn { revision, succeeded, responses: OpResponses(None) });
                 }
-                Ok(Outcome::Txn { revision, succeeded, responses: OpResponses(Some(responses.into())) })
+                Ok(Outcome::Txn {
+                    revision,
+                    succeeded,
+                    responses: OpResponses(Some(responses.into())),
+                })
             }
             Err(refusal) => {
                 self.roll_back(change);
@@ -61,7 +67,12 @@ impl State {
         BranchChoice { succeeded, nested: nested.collect() }
     }
 
-    fn run_branch(&mut self, txn: &Txn, choice: &BranchChoice, change: &mut Change) -> Result<TxnResult, Refusal> {
+    fn run_branch(
+        &mut self,
+        txn: &Txn,
+        choice: &BranchChoice,
+        change: &mut Change,
+    ) -> Result<TxnResult, Refusal> {
         let ops = if choice.succeeded { &txn.then } else { &txn.otherwise };
         let mut nested = choice.nested.iter();
         let mut responses = Vec::with_capacity(ops.len());
@@ -70,7 +81,11 @@ impl State {
                 Op::Range(read) => self.apply_range(read)?,
                 Op::Put(put) => self.apply_put(put, change)?,
                 Op::Delete(delete) => self.apply_delete(delete, change)?,
-                Op::Txn(txn) => OpResponse::Txn(self.run_branch(txn, nested.next().expect("one for each"), change)?),
+                Op::Txn(txn) => OpResponse::Txn(self.run_branch(
+                    txn,
+                    nested.next().expect("one for each"),
+                    change,
+                )?),
             });
         }
         Ok(TxnResult { succeeded: choice.succeeded, responses })
@@ -79,8 +94,12 @@ impl State {
     fn apply_range(&mut self, read: &RangeRead) -> Result<OpResponse, Refusal> {
         let (current, floor) = (self.live.scalars.revision, self.live.scalars.compacted);
         match read.revision {
-            Some(requested) if requested > current => Err(Refusal::FutureRevision { requested, current }),
-            Some(requested) if requested < floor => Err(Refusal::CompactedRevision { requested, floor }),
+            Some(requested) if requested > current => {
+                Err(Refusal::FutureRevision { requested, current })
+            }
+            Some(requested) if requested < floor => {
+                Err(Refusal::CompactedRevision { requested, floor })
+            }
             Some(_) => Ok(OpResponse::PastRange(read.clone())),
             None => Ok(OpResponse::Range(self.read_within_budget(read))),
         }
@@ -93,7 +112,8 @@ impl State {
         let found = read.read(&self.live);
         if found.entries.len() > FREE_RESULTS {
             self.responses.results += found.entries.len();
-            let results_max = self.live.cluster_metadata.buffer_memory_bytes() / MEMORY_PER_RESULT_BYTES;
+            let results_max =
+                self.live.cluster_metadata.buffer_memory_bytes() / MEMORY_PER_RESULT_BYTES;
             self.responses.is_skipping = self.responses.results > results_max;
         }
         found
@@ -120,14 +140,22 @@ impl State {
         Ok(OpResponse::Put(wanted))
     }
 
-    fn apply_delete(&mut self, delete: &Delete, change: &mut Change) -> Result<OpResponse, Refusal> {
+    fn apply_delete(
+        &mut self,
+        delete: &Delete,
+        change: &mut Change,
+    ) -> Result<OpResponse, Refusal> {
         let entries: Vec<_> = self.live.between(&delete.keys).cloned().collect();
         // One revision changes a key once.
         if entries.iter().any(|entry| entry.mod_revision == change.revision) {
             return Err(Refusal::DuplicateKey);
         }
         let deleted = entries.len() as u64;
-        let previous = if delete.want_previous && !self.responses.is_skipping { entries.clone() } else { Vec::new() };
+        let previous = if delete.want_previous && !self.responses.is_skipping {
+            entries.clone()
+        } else {
+            Vec::new()
+        };
         self.delete_all(change, entries);
         Ok(OpResponse::Delete(deleted, previous))
     }

@@ -40,13 +40,17 @@ impl Amount {
 
     /// Reads a whole number with a suffix.
     pub fn parse(text: &str) -> Option<Self> {
-        let (digits, suffix) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-        let step = |suffixes: &[&str]| (0..).zip(suffixes).find(|(_, known)| **known == suffix).map(|(step, _)| step);
+        let (digits, suffix) =
+            text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+        let step = |suffixes: &[&str]| {
+            (0..).zip(suffixes).find(|(_, known)| **known == suffix).map(|(step, _)| step)
+        };
         let (unit, notation) = match (step(&DECIMAL), step(&BINARY)) {
             (Some(step), _) => (1000_u128.pow(step), Notation::Decimal),
             (_, Some(step)) => (1024_u128.pow(step) * ONE, Notation::Binary),
             _ => {
-                let power = ONE_POWER.checked_add_signed(suffix.strip_prefix('e')?.parse().ok()?)?;
+                let power =
+                    ONE_POWER.checked_add_signed(suffix.strip_prefix('e')?.parse().ok()?)?;
                 (10_u128.checked_pow(power)?, Notation::Exponent)
             }
         };
@@ -71,7 +75,10 @@ impl fmt::Display for Amount {
         if billionths == 0 {
             return f.write_str("0");
         }
-        if notation == Notation::Binary && billionths.is_multiple_of(ONE) && billionths >= 1024 * ONE {
+        if notation == Notation::Binary
+            && billionths.is_multiple_of(ONE)
+            && billionths >= 1024 * ONE
+        {
             let (number, step) = reduce(billionths / ONE, 1024, BINARY.len() - 1);
             return write!(f, "{number}{}", BINARY[step]);
         }

@@ -60,11 +60,22 @@ impl Usage {
     pub fn of(stored: &Entry) -> Option<Self> {
         let splice_at = stored.spliced().filter(|_| !stored.is_sealed())?.at;
         let mut json = stored.proposed();
-        let start = memchr::memmem::rfind(&json, USED).filter(|at| *at >= splice_at as usize)? + USED.len();
+        let start =
+            memchr::memmem::rfind(&json, USED).filter(|at| *at >= splice_at as usize)? + USED.len();
         let end = start + memchr::memchr(b'}', &json[start..])?;
-        let amounts = str::from_utf8(&json[start..end]).ok()?.split(',').map(read_member).collect::<Option<_>>()?;
+        let amounts = str::from_utf8(&json[start..end])
+            .ok()?
+            .split(',')
+            .map(read_member)
+            .collect::<Option<_>>()?;
         json.drain(start..end);
-        Some(Self { key: stored.key_bytes(), splice_at, definition: xxh3_128(&json), rest: (json, start), amounts })
+        Some(Self {
+            key: stored.key_bytes(),
+            splice_at,
+            definition: xxh3_128(&json),
+            rest: (json, start),
+            amounts,
+        })
     }
 
     /// The digest of all of the quota but its usage.
@@ -82,7 +93,8 @@ impl Usage {
     pub(crate) fn sums<'a>(&self, charge: &'a Charge) -> Option<Sums<'a>> {
         let sum = |item: &'a ChargeItem| {
             let sum = self.amounts.get(&item.resource)?.plus(item.amount)?;
-            (sum.billionths <= item.limit || planted!(QuotaChargedBlindly)).then_some((&*item.resource, sum))
+            (sum.billionths <= item.limit || planted!(QuotaChargedBlindly))
+                .then_some((&*item.resource, sum))
         };
         let sums = charge.items.iter().map(sum).collect::<Option<_>>();
         sums.filter(|_| charge.definition == self.definition).map(Sums)
@@ -98,9 +110,13 @@ impl Usage {
 
     /// The quota with its new usage.
     pub(crate) fn payload(&self) -> Payload {
-        let members: Vec<_> = self.amounts.iter().map(|(name, amount)| format!(r#""{name}":"{amount}""#)).collect();
+        let members: Vec<_> =
+            self.amounts.iter().map(|(name, amount)| format!(r#""{name}":"{amount}""#)).collect();
         let (head, tail) = self.rest.0.split_at(self.rest.1);
-        Payload::Object { json: [head, members.join(",").as_bytes(), tail].concat().into(), splice_at: self.splice_at }
+        Payload::Object {
+            json: [head, members.join(",").as_bytes(), tail].concat().into(),
+            splice_at: self.splice_at,
+        }
     }
 }
 

@@ -54,13 +54,15 @@ impl MetadataRecord for LineageRecord {
     /// The ids with commas between them, then a space and the cluster id.
     fn encode(&self) -> RecordValue {
         let ids: Vec<String> = self.lineage.ids().map(|id| id.to_string()).collect();
-        let parts: Vec<String> = std::iter::once(ids.join(",")).chain(self.drawn_by.clone()).collect();
+        let parts: Vec<String> =
+            std::iter::once(ids.join(",")).chain(self.drawn_by.clone()).collect();
         RecordValue::of_text(parts.join(" "))
     }
 
     fn decode(_: &str, value: RecordValue) -> Option<Self> {
         let mut parts = value.text.as_ref()?.splitn(2, ' ');
-        let ids: Option<Vec<u64>> = parts.next()?.split(',').map(|id| u64::from_str_radix(id, 16).ok()).collect();
+        let ids: Option<Vec<u64>> =
+            parts.next()?.split(',').map(|id| u64::from_str_radix(id, 16).ok()).collect();
         Some(Self { lineage: Lineage::from_ids(&ids?)?, drawn_by: parts.next().map(str::to_owned) })
     }
 }

@@ -119,12 +119,22 @@ mod tests {
     use super::*;
     use crate::cluster_metadata::setting::SettingRecord;
     use crate::{
-        BackupTimeline, ClusterSetting, EtcdAlarm, Lineage, LineageRecord, RevisionTimes, Revocation, RevocationKind,
+        BackupTimeline, ClusterSetting, EtcdAlarm, Lineage, LineageRecord, RevisionTimes,
+        Revocation, RevocationKind,
     };
 
     #[track_caller]
-    fn check<R: MetadataRecord + PartialEq + std::fmt::Debug>(record: R, id: &str, name: Option<&str>) {
-        let token = JoinToken { hash: [0; 32], replica: false, name: name.map(str::to_owned), expires_s: u64::MAX };
+    fn check<R: MetadataRecord + PartialEq + std::fmt::Debug>(
+        record: R,
+        id: &str,
+        name: Option<&str>,
+    ) {
+        let token = JoinToken {
+            hash: [0; 32],
+            replica: false,
+            name: name.map(str::to_owned),
+            expires_s: u64::MAX,
+        };
         assert_eq!(record.command(), Command::JoinToken { id: id.to_owned(), token: Some(token) });
 
         let mut metadata = ClusterMetadata::default();
@@ -136,17 +146,30 @@ mod tests {
     #[test]
     fn records_keep_their_stored_form_and_are_no_tokens() {
         check(Revocation::new(RevocationKind::User, "jane", 7), "revoked/user/jane", Some("7 0"));
-        check(SettingRecord { setting: ClusterSetting::FeatureLevel, value: 9 }, "setting/feature-level", Some("9"));
-        check(SettingRecord { setting: ClusterSetting::VoterMemory, value: 80 }, "setting/voter-memory", Some("80"));
+        check(
+            SettingRecord { setting: ClusterSetting::FeatureLevel, value: 9 },
+            "setting/feature-level",
+            Some("9"),
+        );
+        check(
+            SettingRecord { setting: ClusterSetting::VoterMemory, value: 80 },
+            "setting/voter-memory",
+            Some("80"),
+        );
         check(BackupTimeline(0xabc), "setting/backup-timeline", Some("00000abc"));
         check(
             RevisionTimes { expired: 3, samples: vec![(5, 70), (9, 80)] },
             "cluster/revision-times",
             Some("3 5@70 9@80"),
         );
-        check(EtcdAlarm { member_id: 12, name: "NOSPACE".to_owned() }, "etcd-alarm/12/NOSPACE", None);
+        check(
+            EtcdAlarm { member_id: 12, name: "NOSPACE".to_owned() },
+            "etcd-alarm/12/NOSPACE",
+            None,
+        );
 
-        let restored = LineageRecord { lineage: Lineage::from_ids(&[11, 10]).unwrap(), drawn_by: None };
+        let restored =
+            LineageRecord { lineage: Lineage::from_ids(&[11, 10]).unwrap(), drawn_by: None };
         let drawn = LineageRecord { drawn_by: Some("c 1".to_owned()), ..restored.clone() };
         check(restored, "cluster/lineage", Some("000000000000000b,000000000000000a"));
         check(drawn, "cluster/lineage", Some("000000000000000b,000000000000000a c 1"));

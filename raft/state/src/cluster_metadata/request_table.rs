@@ -55,9 +55,11 @@ impl MetadataRecord for NumberedRequest {
     /// The fields in hexadecimal, a space, and the note.
     fn encode(&self) -> RecordValue {
         let fields = (&self.record.id, self.record.revision_before, &self.record.outcome);
-        let bytes = bincode::serde::encode_to_vec(fields, bincode::config::standard()).expect("numbers can be encoded");
+        let bytes = bincode::serde::encode_to_vec(fields, bincode::config::standard())
+            .expect("numbers can be encoded");
         let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-        let mut text: String = digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect();
+        let mut text: String =
+            digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect();
         text.extend([" ", &self.record.note]);
         RecordValue::of_text(text)
     }
@@ -66,9 +68,11 @@ impl MetadataRecord for NumberedRequest {
         let (digits, note) = value.text.as_ref()?.split_once(' ')?;
         let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
         let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect::<Option<_>>()?;
-        let (fields, _) = bincode::serde::decode_from_slice(&bytes, bincode::config::standard()).ok()?;
+        let (fields, _) =
+            bincode::serde::decode_from_slice(&bytes, bincode::config::standard()).ok()?;
         let (id, revision_before, outcome) = fields;
-        let record = Arc::new(RequestRecord { id, revision_before, outcome, note: note.to_owned() });
+        let record =
+            Arc::new(RequestRecord { id, revision_before, outcome, note: note.to_owned() });
         Some(Self { number: key.parse().ok()?, record })
     }
 }
@@ -99,7 +103,12 @@ impl RequestTable {
     }
 
     /// Adds a record, after making room for it. `compacted` is the store's compaction floor.
-    pub(crate) fn add(&mut self, record: RequestRecord, compacted: Revision, changes: &mut Vec<ClusterMetadataChange>) {
+    pub(crate) fn add(
+        &mut self,
+        record: RequestRecord,
+        compacted: Revision,
+        changes: &mut Vec<ClusterMetadataChange>,
+    ) {
         let number = self.by_number.last_key_value().map_or(0, |(last, _)| last + 1);
         while self.bytes + record.size_bytes() > BYTES_MAX
             && let Some(evicted) = self.next_to_evict(compacted)
@@ -158,15 +167,24 @@ mod tests {
 
     fn record(user: u64, key: u8, note: &str) -> RequestRecord {
         let id = RequestId { user, key: [key; 16], content: [0xab; 16] };
-        RequestRecord { id, revision_before: key.into(), outcome: Outcome::Done { revision: 9 }, note: note.to_owned() }
+        RequestRecord {
+            id,
+            revision_before: key.into(),
+            outcome: Outcome::Done { revision: 9 },
+            note: note.to_owned(),
+        }
     }
 
     #[test]
     fn a_record_keeps_its_stored_form() {
         let record = NumberedRequest { number: 3, record: Arc::new(record(7, 8, "a note")) };
-        let stored = "0708080808080808080808080808080808abababababababababababababababab080009 a note";
+        let stored =
+            "0708080808080808080808080808080808abababababababababababababababab080009 a note";
         let ClusterMetadataChange::Token(id, Some(row)) = record.change() else { panic!("no row") };
-        assert_eq!((id.as_str(), row.name.as_deref()), ("request/00000000000000000003", Some(stored)));
+        assert_eq!(
+            (id.as_str(), row.name.as_deref()),
+            ("request/00000000000000000003", Some(stored))
+        );
         assert_eq!(record.change().record(), Some(record));
     }
 

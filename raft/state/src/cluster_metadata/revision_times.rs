@@ -27,6 +27,9 @@ impl MetadataRecord for RevisionTimes {
             Some((revision.parse().ok()?, at_ms.parse().ok()?))
         };
         let mut words = value.text.as_ref()?.split(' ');
-        Some(Self { expired: words.next()?.parse().ok()?, samples: words.map(sample).collect::<Option<_>>()? })
+        Some(Self {
+            expired: words.next()?.parse().ok()?,
+            samples: words.map(sample).collect::<Option<_>>()?,
+        })
     }
 }

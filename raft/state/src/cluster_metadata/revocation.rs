@@ -70,7 +70,10 @@ impl MetadataRecord for Revocation {
     }
 
     fn encode(&self) -> RecordValue {
-        RecordValue { text: Some(format!("{} {}", self.at_us, self.member_id)), digest: self.kept_key }
+        RecordValue {
+            text: Some(format!("{} {}", self.at_us, self.member_id)),
+            digest: self.kept_key,
+        }
     }
 
     fn decode(key: &str, value: RecordValue) -> Option<Self> {
@@ -106,14 +109,22 @@ mod tests {
     #[test]
     fn revocations_are_read_as_stored_and_tokens_are_none() {
         let mut metadata = ClusterMetadata::default();
-        let token = JoinToken { hash: [1; 32], replica: false, name: Some("1 2".to_owned()), expires_s: 5 };
+        let token =
+            JoinToken { hash: [1; 32], replica: false, name: Some("1 2".to_owned()), expires_s: 5 };
         metadata.apply(&ClusterMetadataChange::Token("0123abcd".to_owned(), Some(token)));
         let user = Revocation::new(RevocationKind::User, "https://issuer/jane doe", 7);
-        let replaced = Revocation { kept_key: [9; 32], ..Revocation::new(RevocationKind::ReplacedMember, "m2", 8) };
-        let removed = Revocation { member_id: 3, ..Revocation::new(RevocationKind::RemovedMember, "m3", 9) };
+        let replaced = Revocation {
+            kept_key: [9; 32],
+            ..Revocation::new(RevocationKind::ReplacedMember, "m2", 8)
+        };
+        let removed =
+            Revocation { member_id: 3, ..Revocation::new(RevocationKind::RemovedMember, "m3", 9) };
         for revocation in [&user, &replaced, &removed] {
             metadata.apply(&revocation.change());
-            assert_eq!(metadata.revocation(revocation.kind, &revocation.name).as_ref(), Some(revocation));
+            assert_eq!(
+                metadata.revocation(revocation.kind, &revocation.name).as_ref(),
+                Some(revocation)
+            );
         }
         assert_eq!(metadata.revocation(RevocationKind::User, "m3"), None);
         assert_eq!(metadata.revocations().collect::<Vec<_>>(), [replaced.clone(), user.clone()]);

@@ -42,7 +42,10 @@ impl Command {
         // A loop, because Rust 1.95 miscompiles the recursion in optimized builds: plain commands come out as `History`.
         let mut command = self;
         let mut highest = command.outer_feature();
-        while let Self::Attributed(_, inner) | Self::Premised(_, inner) | Self::Identified(_, _, inner) = command {
+        while let Self::Attributed(_, inner)
+        | Self::Premised(_, inner)
+        | Self::Identified(_, _, inner) = command
+        {
             command = inner;
             highest = highest.max(command.outer_feature());
         }

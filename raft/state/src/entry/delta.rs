@@ -39,7 +39,9 @@ pub(crate) fn encode(base: &[u8], target: &[u8]) -> Option<Vec<u8>> {
 
 /// Appends what a delta makes of `base`; `None` when the delta is not one of it.
 pub(crate) fn apply(base: &[u8], mut delta: &[u8], target: &mut Vec<u8>) -> Option<()> {
-    let number = |delta: &mut &[u8]| usize::try_from(u32::from_le_bytes(delta.split_off(..4)?.try_into().ok()?)).ok();
+    let number = |delta: &mut &[u8]| {
+        usize::try_from(u32::from_le_bytes(delta.split_off(..4)?.try_into().ok()?)).ok()
+    };
     while !delta.is_empty() {
         let (from, length, own) = (number(&mut delta)?, number(&mut delta)?, number(&mut delta)?);
         target.extend_from_slice(base.get(from..)?.get(..length)?);
@@ -76,7 +78,9 @@ impl Search<'_> {
         let mut skipped = PIECE_BYTES_MIN;
         loop {
             let piece = target.get(at + skipped..)?.first_chunk()?;
-            if let Some(found) = self.find(from..self.base.len(), piece).or_else(|| self.find(0..from, piece)) {
+            if let Some(found) =
+                self.find(from..self.base.len(), piece).or_else(|| self.find(0..from, piece))
+            {
                 let before = common_suffix(&self.base[..found], &target[at..at + skipped]);
                 return Some((found - before, at + skipped - before));
             }
@@ -84,10 +88,16 @@ impl Search<'_> {
         }
     }
 
-    fn find(&mut self, within: std::ops::Range<usize>, piece: &[u8; PIECE_BYTES_MIN]) -> Option<usize> {
+    fn find(
+        &mut self,
+        within: std::ops::Range<usize>,
+        piece: &[u8; PIECE_BYTES_MIN],
+    ) -> Option<usize> {
         let searched = &self.base[within.start..within.end.min(within.start + self.bytes_left)];
-        let near =
-            searched.windows(PIECE_BYTES_MIN).take(NEAR_BYTES).position(|window| window.first_chunk() == Some(piece));
+        let near = searched
+            .windows(PIECE_BYTES_MIN)
+            .take(NEAR_BYTES)
+            .position(|window| window.first_chunk() == Some(piece));
         let found = near.or_else(|| memmem::find(searched, piece));
         self.bytes_left -= found.unwrap_or(searched.len());
         found.map(|offset| within.start + offset)
@@ -129,7 +139,8 @@ mod tests {
 
     #[test]
     fn a_delta_has_little_more_than_what_changed() {
-        let lines = |numbers: std::ops::Range<u32>| numbers.map(|n| format!("\"line {n}\":{},", n * 7919));
+        let lines =
+            |numbers: std::ops::Range<u32>| numbers.map(|n| format!("\"line {n}\":{},", n * 7919));
         let text = |numbers| lines(numbers).collect::<String>();
         let base = text(0..300);
         for (what, target, bytes_max) in [

@@ -62,10 +62,19 @@ const SELECTOR: (&str, Weight) = ("selector", Weight::new(192, 2));
 const REPLICA_SET: Weight = Weight::only(&[METADATA, ("spec", Weight::only(&[SELECTOR]))]);
 const WITHOUT_TEMPLATE: Weight = DECODED.except(&[
     decoded_metadata!(1),
-    ("spec", DECODED.except(&[SELECTOR, ("template", Weight::NOTHING), ("jobTemplate", Weight::NOTHING)])),
+    (
+        "spec",
+        DECODED.except(&[
+            SELECTOR,
+            ("template", Weight::NOTHING),
+            ("jobTemplate", Weight::NOTHING),
+        ]),
+    ),
 ]);
-const DAEMON_SET: Weight = DECODED
-    .except(&[decoded_metadata!(1), ("spec", DECODED.except(&[("template", Weight::only(&[("spec", POD_SPEC)]))]))]);
+const DAEMON_SET: Weight = DECODED.except(&[
+    decoded_metadata!(1),
+    ("spec", DECODED.except(&[("template", Weight::only(&[("spec", POD_SPEC)]))])),
+]);
 
 const CONTAINERS: Weight = Weight::only(&[
     ("name", Weight::new(192, 1)),
@@ -115,7 +124,8 @@ const DEFINITION: Weight = Weight::new(64, 2).except(&[
         "spec",
         Weight::new(64, 2).except(&[(
             "versions",
-            Weight::new(64, 2).except(&[("name", Weight::new(4096, 0)), ("schema", Weight::NOTHING)]),
+            Weight::new(64, 2)
+                .except(&[("name", Weight::new(4096, 0)), ("schema", Weight::NOTHING)]),
         )]),
     ),
 ]);
@@ -127,7 +137,8 @@ const ADMISSION_RULES: Weight = DECODED_TWICE.except(&[
     ("auditAnnotations", EXPRESSIONS),
     ("mutations", EXPRESSIONS),
 ]);
-const ADMISSION: Weight = Weight::only(&[METADATA, ("spec", ADMISSION_RULES), ("webhooks", ADMISSION_RULES)]);
+const ADMISSION: Weight =
+    Weight::only(&[METADATA, ("spec", ADMISSION_RULES), ("webhooks", ADMISSION_RULES)]);
 
 /// What is free for a pod: enough for a usual one, so that it counts as its stored bytes.
 const POD_FREE_BYTES: u64 = 2560;
@@ -141,7 +152,9 @@ const DEFAULT_OBJECT_FREE_BYTES: u64 = 64 << 10;
 /// Whether an object has the mark of a default one. Only an administrator can put that on a cluster-scoped object.
 fn is_default_object(group: &[u8], plural: &[u8], json: &[u8]) -> bool {
     let mark = match (group, plural) {
-        (b"rbac.authorization.k8s.io", b"clusterroles" | b"clusterrolebindings") => "kubernetes.io/bootstrapping",
+        (b"rbac.authorization.k8s.io", b"clusterroles" | b"clusterrolebindings") => {
+            "kubernetes.io/bootstrapping"
+        }
         (b"flowcontrol.apiserver.k8s.io", _) => "apf.kubernetes.io/autoupdate-spec",
         (b"apiregistration.k8s.io", _) => "kube-aggregator.kubernetes.io/automanaged",
         _ => return false,
@@ -158,7 +171,9 @@ fn weight_of(group: &[u8], plural: &[u8]) -> Option<Weight> {
         (b"apps", b"deployments" | b"replicasets") => REPLICA_SET,
         (b"apps", b"daemonsets") => DAEMON_SET,
         (b"apps", b"controllerrevisions") => REVISION,
-        (b"apps" | b"batch", _) | (b"core", b"replicationcontrollers" | b"services") => WITHOUT_TEMPLATE,
+        (b"apps" | b"batch", _) | (b"core", b"replicationcontrollers" | b"services") => {
+            WITHOUT_TEMPLATE
+        }
         (b"rbac.authorization.k8s.io", b"roles") => ROLE,
         (b"rbac.authorization.k8s.io", b"clusterroles") => CLUSTER_ROLE,
         (b"rbac.authorization.k8s.io", _) => BINDING,
@@ -171,10 +186,14 @@ fn weight_of(group: &[u8], plural: &[u8]) -> Option<Weight> {
         | (b"networking.k8s.io", b"servicecidrs")
         | (b"resource.k8s.io", b"deviceclasses")
         | (b"scheduling.k8s.io", b"podgroups")
-        | (b"storage.k8s.io", b"csinodes" | b"csistoragecapacities" | b"volumeattributesclasses") => WHOLE,
+        | (b"storage.k8s.io", b"csinodes" | b"csistoragecapacities" | b"volumeattributesclasses") => {
+            WHOLE
+        }
         (b"core", b"namespaces" | b"persistentvolumes" | b"persistentvolumeclaims")
         | (b"apiregistration.k8s.io" | b"policy" | b"storage.k8s.io", _)
-        | (b"resource.k8s.io", b"resourceclaims" | b"resourceslices" | b"devicetaintrules") => WHOLE_TWICE,
+        | (b"resource.k8s.io", b"resourceclaims" | b"resourceslices" | b"devicetaintrules") => {
+            WHOLE_TWICE
+        }
         _ => return None,
     })
 }
@@ -207,7 +226,8 @@ pub fn derived_bytes(key: &[u8], json: &[u8]) -> u64 {
 
 /// The part of a pod's weighted size that is not free.
 fn pod_excess(bytes: u64, json: &[u8]) -> u64 {
-    static GENERATED: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""generateName""#));
+    static GENERATED: LazyLock<Finder<'static>> =
+        LazyLock::new(|| Finder::new(r#""generateName""#));
 
     let bytes = bytes.saturating_sub(json.len() as u64 / 2);
     let is_large_replica = bytes > POD_FREE_BYTES && GENERATED.find(json).is_some();
@@ -225,8 +245,11 @@ impl BaseWeight {
         if key.starts_with(b"/registry/core/pods/")
             && let Some(growth) = string_growth(base, json)
         {
-            let base_bytes = *self.0.get_or_insert_with(|| POD.of(base).try_into().unwrap_or(u32::MAX));
-            if pod_excess(u64::from(base_bytes) + growth * const { POD.text_copies_max() }, json) == 0 {
+            let base_bytes =
+                *self.0.get_or_insert_with(|| POD.of(base).try_into().unwrap_or(u32::MAX));
+            if pod_excess(u64::from(base_bytes) + growth * const { POD.text_copies_max() }, json)
+                == 0
+            {
                 return 0;
             }
         }
@@ -248,14 +271,26 @@ mod tests {
             ("core/pods", r#"{"metadata":{},"spec":{"containers":[{"env":[*]}]}}"#, false),
             ("core/pods", r#"{"metadata":{},"spec":{"tolerations":[*]}}"#, true),
             ("apps/deployments", r#"{"metadata":{},"spec":{"template":[*]}}"#, false),
-            ("batch/cronjobs", r#"{"metadata":{"managedFields":[*]},"spec":{"jobTemplate":[*]}}"#, false),
+            (
+                "batch/cronjobs",
+                r#"{"metadata":{"managedFields":[*]},"spec":{"jobTemplate":[*]}}"#,
+                false,
+            ),
             ("batch/cronjobs", r#"{"metadata":{},"status":{"active":[*]}}"#, true),
-            ("rbac.authorization.k8s.io/clusterroles", r#"{"metadata":{},"aggregationRule":[*]}"#, true),
+            (
+                "rbac.authorization.k8s.io/clusterroles",
+                r#"{"metadata":{},"aggregationRule":[*]}"#,
+                true,
+            ),
             ("rbac.authorization.k8s.io/rolebindings", r#"{"metadata":{},"subjects":[*]}"#, true),
         ] {
             let json = shape.replace('*', &many);
-            let bytes = derived_bytes(format!("/registry/{resource}/n/a").as_bytes(), json.as_bytes());
-            assert!(if counts { bytes > 5 * json.len() as u64 } else { bytes == 0 }, "{resource} {shape}: {bytes}");
+            let bytes =
+                derived_bytes(format!("/registry/{resource}/n/a").as_bytes(), json.as_bytes());
+            assert!(
+                if counts { bytes > 5 * json.len() as u64 } else { bytes == 0 },
+                "{resource} {shape}: {bytes}"
+            );
         }
     }
 }

@@ -107,7 +107,8 @@ impl<'a> Scanner<'a> {
         while named_max > 0 && self.skip(b'"') {
             let name = self.rest_of_string();
             self.skip(b':');
-            if let Some((_, own)) = weight.fields.iter().find(|(known, _)| known.as_bytes() == name) {
+            if let Some((_, own)) = weight.fields.iter().find(|(known, _)| known.as_bytes() == name)
+            {
                 named_max -= 1;
                 bytes += self.value(*own);
             } else {
@@ -244,7 +245,10 @@ mod tests {
         ] {
             assert_eq!(VALUES_OF_B.of(json.as_bytes()), expected, "{json}");
             for length in 0..json.len() {
-                assert!(VALUES_OF_B.of(&json.as_bytes()[..length]) <= expected + 2, "{json} cut at {length}");
+                assert!(
+                    VALUES_OF_B.of(&json.as_bytes()[..length]) <= expected + 2,
+                    "{json} cut at {length}"
+                );
             }
         }
     }

@@ -45,15 +45,23 @@ impl Siblings {
     fn insert(&mut self, mut entry: Entry, weighs: bool) -> Arc<Entry> {
         let length = entry.value_len();
         // A deleted Secret must not stay in memory as a base.
-        let is_shareable = entry.spliced().is_some() && !entry.is_sealed() && length <= VALUE_BYTES_MAX;
-        let Some(family) = is_shareable.then(|| family(&entry.key)).flatten() else { return Arc::new(entry) };
+        let is_shareable =
+            entry.spliced().is_some() && !entry.is_sealed() && length <= VALUE_BYTES_MAX;
+        let Some(family) = is_shareable.then(|| family(&entry.key)).flatten() else {
+            return Arc::new(entry);
+        };
         self.0.resize(SLOTS, Slot::default());
-        let slot = &mut self.0[xxh3_64_with_seed(family, (length / SHAPE_BYTES) as u64) as usize % SLOTS];
+        let slot =
+            &mut self.0[xxh3_64_with_seed(family, (length / SHAPE_BYTES) as u64) as usize % SLOTS];
         // An object's own earlier version would stay in memory for it alone.
-        let base = slot.base.upgrade().filter(|base| base.key != entry.key && self::family(&base.key) == Some(family));
+        let base = slot
+            .base
+            .upgrade()
+            .filter(|base| base.key != entry.key && self::family(&base.key) == Some(family));
         let shared = base.and_then(|base| {
             let delta = delta::encode(&base.value(), &entry.value())?.as_slice().into();
-            let derived_bytes = weighs.then(|| slot.weight.sibling_bytes(&base.value(), &entry.key, &entry.value()));
+            let derived_bytes = weighs
+                .then(|| slot.weight.sibling_bytes(&base.value(), &entry.key, &entry.value()));
             let derived_bytes = derived_bytes.and_then(|bytes| bytes.try_into().ok());
             Some(SharedValue { base, delta, length: length as u32, derived_bytes })
         });
@@ -94,20 +102,30 @@ mod tests {
             ("an encrypted object", "/registry/core/pods/a/web-2", 100..200, true, false),
         ] {
             let mut siblings = Siblings::default();
-            let base = siblings.share(object("/registry/core/pods/a/web-1", &text("web-1", 100..200), 2));
+            let base =
+                siblings.share(object("/registry/core/pods/a/web-1", &text("web-1", 100..200), 2));
             let json = text(&key[key.len() - 4..], numbers);
             let whole = object(key, &json, 3);
-            let entry =
-                siblings.share(Entry { layout: Layout::object(13, is_sealed).unwrap(), ..object(key, &json, 3) });
+            let entry = siblings.share(Entry {
+                layout: Layout::object(13, is_sealed).unwrap(),
+                ..object(key, &json, 3)
+            });
             drop(base);
             assert_eq!(matches!(entry.value, StoredValue::Shared(_)), is_shared, "{what}");
-            assert_eq!((entry.value(), entry.value_len()), (whole.value(), whole.value_len()), "{what}");
+            assert_eq!(
+                (entry.value(), entry.value_len()),
+                (whole.value(), whole.value_len()),
+                "{what}"
+            );
             assert_eq!(
                 (entry.bytes(), entry.recomputed_digest()),
                 (whole.value().to_vec().into(), whole.digest),
                 "{what}"
             );
-            assert!(entry.same_as(json.as_bytes()) && entry.proposed() == json.as_bytes(), "{what}");
+            assert!(
+                entry.same_as(json.as_bytes()) && entry.proposed() == json.as_bytes(),
+                "{what}"
+            );
         }
     }
 
@@ -119,7 +137,10 @@ mod tests {
             let labels: String = (0..labels).map(|n| format!(r#""label{n}":"v","#)).collect();
             for length in 0..1000 {
                 let key = format!("/registry/core/pods/a/web-{length}");
-                let json = format!(r#"{{"metadata":{{"labels":{{{labels}"app":"{}"}}}}}}"#, "x".repeat(length));
+                let json = format!(
+                    r#"{{"metadata":{{"labels":{{{labels}"app":"{}"}}}}}}"#,
+                    "x".repeat(length)
+                );
                 let entry = siblings.share_and_weigh(object(&key, &json, 2));
                 assert_eq!(entry.derived_bytes(), object(&key, &json, 2).derived_bytes(), "{json}");
                 entries.push(entry);
@@ -127,14 +148,18 @@ mod tests {
         }
         entries.retain(|entry| matches!(entry.value, StoredValue::Shared(_)));
         for bytes in [0..1, 1..10, 1 << 16..u64::MAX] {
-            assert!(entries.iter().any(|entry| bytes.contains(&entry.derived_bytes())), "{bytes:?}");
+            assert!(
+                entries.iter().any(|entry| bytes.contains(&entry.derived_bytes())),
+                "{bytes:?}"
+            );
         }
     }
 
     #[test]
     fn a_base_is_freed_with_its_last_sibling() {
         let mut siblings = Siblings::default();
-        let [base, sibling] = ["p/web-1", "p/web-2"].map(|key| siblings.share(object(key, &text(key, 0..99), 2)));
+        let [base, sibling] =
+            ["p/web-1", "p/web-2"].map(|key| siblings.share(object(key, &text(key, 0..99), 2)));
         let base = (Arc::downgrade(&base), drop(base)).0;
         assert_eq!(base.strong_count(), 1);
         drop(sibling);

@@ -35,13 +35,16 @@ impl<'a> Iterator for Diff<'a> {
                 (Some(_), _) => old.enter_node(),
                 (_, Some(_)) => new.enter_node(),
                 (None, None) => {
-                    let order = match (old.entries.as_slice().first(), new.entries.as_slice().first()) {
-                        (Some(before), Some(after)) if Arc::ptr_eq(before, after) => Ordering::Equal,
-                        (Some(before), Some(after)) => before.key.cmp(&after.key),
-                        (Some(_), None) => Ordering::Less,
-                        (None, Some(_)) => Ordering::Greater,
-                        (None, None) => return None,
-                    };
+                    let order =
+                        match (old.entries.as_slice().first(), new.entries.as_slice().first()) {
+                            (Some(before), Some(after)) if Arc::ptr_eq(before, after) => {
+                                Ordering::Equal
+                            }
+                            (Some(before), Some(after)) => before.key.cmp(&after.key),
+                            (Some(_), None) => Ordering::Less,
+                            (None, Some(_)) => Ordering::Greater,
+                            (None, None) => return None,
+                        };
                     let before = order.is_le().then(|| old.entries.next()).flatten();
                     let after = order.is_ge().then(|| new.entries.next()).flatten();
                     if before != after {
@@ -69,7 +72,11 @@ impl<'a> Cursor<'a> {
             Node::Leaf(_) => None,
         };
         let height = std::iter::successors(root, first_child).skip(1).count();
-        Self { levels: vec![root.map_or(&[][..], slice::from_ref).iter()], height, entries: [].iter() }
+        Self {
+            levels: vec![root.map_or(&[][..], slice::from_ref).iter()],
+            height,
+            entries: [].iter(),
+        }
     }
 
     /// The node that comes next, unless an entry does.

@@ -78,9 +78,14 @@ impl EntryTree {
 
     /// Returns the entry that had the same key. Ascending keys need no search of their own: a new entry takes along those that
     /// follow it, while its leaf has room.
-    pub(crate) fn insert(&mut self, entry: Arc<Entry>, following: &mut Following<'_>) -> Option<Arc<Entry>> {
+    pub(crate) fn insert(
+        &mut self,
+        entry: Arc<Entry>,
+        following: &mut Following<'_>,
+    ) -> Option<Arc<Entry>> {
         let root = self.root.get_or_insert_with(|| Arc::new(Node::Leaf(Vec::new())));
-        let replaced = Arc::make_mut(root).insert(entry, None, &mut |gap| following(gap).inspect(|_| self.len += 1));
+        let replaced = Arc::make_mut(root)
+            .insert(entry, None, &mut |gap| following(gap).inspect(|_| self.len += 1));
         if root.width() > WIDTH_MAX {
             let (separator, right) = Arc::make_mut(root).split();
             let children = vec![root.clone(), Arc::new(right)];
@@ -132,7 +137,8 @@ impl EntryTree {
                     range.branches.push(children);
                 }
                 Node::Leaf(entries) => {
-                    let at = search(entries, key).map_or_else(|at| at, |at| at + usize::from(is_excluded));
+                    let at = search(entries, key)
+                        .map_or_else(|at| at, |at| at + usize::from(is_excluded));
                     range.entries = entries[at..].iter();
                 }
             }
@@ -179,7 +185,12 @@ impl Node {
     }
 
     /// May leave this node too wide. Its keys are below `end`.
-    fn insert(&mut self, entry: Arc<Entry>, end: Option<&[u8]>, following: &mut Following<'_>) -> Option<Arc<Entry>> {
+    fn insert(
+        &mut self,
+        entry: Arc<Entry>,
+        end: Option<&[u8]>,
+        following: &mut Following<'_>,
+    ) -> Option<Arc<Entry>> {
         match self {
             Self::Leaf(entries) => match search(entries, &entry.key) {
                 Ok(at) => Some(mem::replace(&mut entries[at], entry)),
@@ -191,8 +202,10 @@ impl Node {
                             entries.reserve_exact(WIDTH_MIN / 2);
                         }
                         entries.insert(at, entry);
-                        let gap =
-                            Gap { above: &entries[at].key, below: entries.get(at + 1).map(|next| &*next.key).or(end) };
+                        let gap = Gap {
+                            above: &entries[at].key,
+                            below: entries.get(at + 1).map(|next| &*next.key).or(end),
+                        };
                         next = (entries.len() <= WIDTH_MAX).then(|| following(gap)).flatten();
                         at += 1;
                     }
@@ -202,7 +215,8 @@ impl Node {
             Self::Branch(branch) => {
                 let at = branch.child_for(&entry.key);
                 let end = branch.separators.get(at).map(|separator| &**separator).or(end);
-                let replaced = Arc::make_mut(&mut branch.children[at]).insert(entry, end, following);
+                let replaced =
+                    Arc::make_mut(&mut branch.children[at]).insert(entry, end, following);
                 branch.split_if_wide(at);
                 replaced
             }
@@ -232,7 +246,10 @@ impl Node {
                 (upper[0].key.clone(), Self::Leaf(upper))
             }
             Self::Branch(Branch { separators, children }) => {
-                let upper = Branch { separators: separators[half..].into(), children: children.split_off(half) };
+                let upper = Branch {
+                    separators: separators[half..].into(),
+                    children: children.split_off(half),
+                };
                 let separator = separators[half - 1].clone();
                 *separators = separators[..half - 1].into();
                 (separator, Self::Branch(upper))
@@ -245,7 +262,8 @@ impl Node {
         match (self, upper) {
             (Self::Leaf(entries), Self::Leaf(upper)) => entries.extend_from_slice(upper),
             (Self::Branch(branch), Self::Branch(upper)) => {
-                branch.separators = [&branch.separators[..], &[separator], &upper.separators].concat().into();
+                branch.separators =
+                    [&branch.separators[..], &[separator], &upper.separators].concat().into();
                 branch.children.extend_from_slice(&upper.children);
             }
             _ => unreachable!("all leaves are equally deep"),
@@ -262,7 +280,8 @@ impl Branch {
         if self.children[at].width() > WIDTH_MAX {
             let (separator, upper) = Arc::make_mut(&mut self.children[at]).split();
             let (before, after) = self.separators.split_at(at);
-            self.separators = before.iter().cloned().chain([separator]).chain(after.iter().cloned()).collect();
+            self.separators =
+                before.iter().cloned().chain([separator]).chain(after.iter().cloned()).collect();
             self.children.insert(at + 1, Arc::new(upper));
         }
     }
@@ -272,7 +291,11 @@ impl Branch {
             let lower = at.saturating_sub(1);
             let upper = self.children.remove(lower + 1);
             Arc::make_mut(&mut self.children[lower]).append(self.separators[lower].clone(), &upper);
-            self.separators = self.separators[..lower].iter().chain(&self.separators[lower + 1..]).cloned().collect();
+            self.separators = self.separators[..lower]
+                .iter()
+                .chain(&self.separators[lower + 1..])
+                .cloned()
+                .collect();
             self.split_if_wide(lower);
         }
     }

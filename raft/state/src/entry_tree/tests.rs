@@ -15,7 +15,11 @@ fn key(number: u32) -> Vec<u8> {
 }
 
 fn entry(number: u32, revision: u64) -> Arc<Entry> {
-    Arc::new(crate::entry::tests::entry(&format!("{number:04}"), Payload::Opaque("value".into()), revision))
+    Arc::new(crate::entry::tests::entry(
+        &format!("{number:04}"),
+        Payload::Opaque("value".into()),
+        revision,
+    ))
 }
 
 /// Checks the widths, and returns the height.
@@ -23,14 +27,19 @@ fn check_shape(node: &Node, width_min: usize) -> usize {
     assert!((width_min..=WIDTH_MAX).contains(&node.width()), "a node of {}", node.width());
     let Node::Branch(branch) = node else { return 0 };
     assert_eq!(branch.separators.len() + 1, branch.children.len());
-    let heights: BTreeSet<_> = branch.children.iter().map(|child| check_shape(child, WIDTH_MIN)).collect();
+    let heights: BTreeSet<_> =
+        branch.children.iter().map(|child| check_shape(child, WIDTH_MIN)).collect();
     assert_eq!(heights.len(), 1);
     heights.first().unwrap() + 1
 }
 
 fn bound() -> impl Strategy<Value = Bound<Vec<u8>>> {
     let keys = || (0..KEYS).prop_map(key);
-    prop_oneof![Just(Bound::Unbounded), keys().prop_map(Bound::Included), keys().prop_map(Bound::Excluded)]
+    prop_oneof![
+        Just(Bound::Unbounded),
+        keys().prop_map(Bound::Included),
+        keys().prop_map(Bound::Excluded)
+    ]
 }
 
 proptest! {

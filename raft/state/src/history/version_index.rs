@@ -101,7 +101,8 @@ impl VersionIndex {
         let revision = version.at.revision;
         if revision > index.dropped {
             let versions = index.by_key.entry(key.into()).or_insert_with(|| Vec::with_capacity(1));
-            index.bytes += VERSION_BYTES + if versions.is_empty() { key.len() + KEY_BYTES } else { 0 };
+            index.bytes +=
+                VERSION_BYTES + if versions.is_empty() { key.len() + KEY_BYTES } else { 0 };
             versions.push(version);
         }
 
@@ -126,7 +127,10 @@ impl VersionIndex {
     /// Adds a new record if it is one of those that are indexed.
     pub(crate) fn record(&self, at: RevisionKey, record: &VersionRecord) {
         if record.payload.as_ref().is_none_or(|payload| is_indexed(record.version, payload.len())) {
-            self.insert(&record.key, IndexedVersion { at, create_revision: record.create_revision });
+            self.insert(
+                &record.key,
+                IndexedVersion { at, create_revision: record.create_revision },
+            );
         }
     }
 
@@ -155,7 +159,8 @@ impl VersionIndex {
             }
             let mut range = index.by_key.range::<[u8], _>((Bound::Included(&*first), keys.upper()));
             for (key, versions) in range.by_ref().take(KEYS_PER_LOCK) {
-                if let Some(later) = versions.get(versions.partition_point(|version| version.at.revision <= revision))
+                if let Some(later) = versions
+                    .get(versions.partition_point(|version| version.at.revision <= revision))
                     && later.create_revision <= revision
                     && later.at.revision <= latest
                 {

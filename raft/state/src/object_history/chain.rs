@@ -37,7 +37,10 @@ impl Chain {
             return Ok(());
         }
         let indexed = seek_revision(rows, &index_key(BY_KEY, key, after.saturating_add(1)))?;
-        let written = live.get(key).map(|entry| entry.mod_revision).filter(|at| *at > after && !has_heartbeats(key));
+        let written = live
+            .get(key)
+            .map(|entry| entry.mod_revision)
+            .filter(|at| *at > after && !has_heartbeats(key));
         let mut next = indexed.map(|(revision, _)| revision).into_iter().chain(written).min();
         let mut changes = Vec::new();
         while let Some(revision) = next {
@@ -56,14 +59,23 @@ impl Chain {
     }
 
     /// The version that this change replaced, as it was stored.
-    pub(super) fn replaced_after(&self, after: Revision, live: &Snapshot) -> Result<VersionRecord, Unreadable> {
-        let damaged = || Unreadable(format!("the first change above revision {after} lacks the version before it"));
+    pub(super) fn replaced_after(
+        &self,
+        after: Revision,
+        live: &Snapshot,
+    ) -> Result<VersionRecord, Unreadable> {
+        let damaged = || {
+            Unreadable(format!(
+                "the first change above revision {after} lacks the version before it"
+            ))
+        };
         let count = self.changes.partition_point(|(change, _)| change.revision > after);
         let changes = &self.changes[..count];
-        let whole = changes.iter().enumerate().rev().find_map(|(position, (_, replaced))| match replaced {
-            Replaced::Whole(version) => Some((position + 1, version.clone())),
-            Replaced::Nothing | Replaced::Delta(_) => None,
-        });
+        let whole =
+            changes.iter().enumerate().rev().find_map(|(position, (_, replaced))| match replaced {
+                Replaced::Whole(version) => Some((position + 1, version.clone())),
+                Replaced::Nothing | Replaced::Delta(_) => None,
+            });
         let of_live = || Some((0, stored_form(live.get(&self.key)?)?));
         let (first, mut version) = whole.or_else(of_live).ok_or_else(damaged)?;
         for (_, replaced) in &changes[first..] {
@@ -77,12 +89,15 @@ impl Chain {
 pub(super) fn keep(previous: &Entry, written: Option<&Entry>) -> Replaced {
     let is_due = previous.version.is_multiple_of(CHANGES_MAX);
     let is_base = |written: &&Entry| {
-        let is_plain = !previous.is_sealed() && !written.is_sealed() && !has_heartbeats(&written.key);
+        let is_plain =
+            !previous.is_sealed() && !written.is_sealed() && !has_heartbeats(&written.key);
         !is_due && is_plain && written.lease == previous.lease
     };
     let delta_of = |written: &Entry| {
         previous.read_unspliced(|head, tail| {
-            written.read_unspliced(|own_head, base| (own_head == head).then(|| delta::encode(base, tail))?)
+            written.read_unspliced(|own_head, base| {
+                (own_head == head).then(|| delta::encode(base, tail))?
+            })
         })
     };
     match written.filter(is_base).and_then(delta_of) {
@@ -93,7 +108,9 @@ pub(super) fn keep(previous: &Entry, written: Option<&Entry>) -> Replaced {
 
 /// The version before one, by the delta of the change that wrote it.
 fn earlier(version: VersionRecord, replaced: &Replaced) -> Option<VersionRecord> {
-    let (Some(Payload::Object { json, splice_at }), Replaced::Delta(delta)) = (&version.payload, replaced) else {
+    let (Some(Payload::Object { json, splice_at }), Replaced::Delta(delta)) =
+        (&version.payload, replaced)
+    else {
         return None;
     };
     let (head, base) = json.split_at_checked(*splice_at as usize)?;

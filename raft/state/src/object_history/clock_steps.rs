@@ -18,6 +18,7 @@ pub struct ClockStep {
 /// The steps between consecutive changes, which are given by revision and time.
 pub(super) fn between(changes: impl Iterator<Item = (Revision, i64)> + Clone) -> Vec<ClockStep> {
     let pairs = changes.clone().zip(changes.skip(1));
-    let steps = pairs.map(|((_, from_ms), (revision, to_ms))| ClockStep { revision, from_ms, to_ms });
+    let steps =
+        pairs.map(|((_, from_ms), (revision, to_ms))| ClockStep { revision, from_ms, to_ms });
     steps.filter(|step| step.to_ms < step.from_ms).collect()
 }

@@ -21,7 +21,8 @@ use self::namespace_index::NamespaceIndex;
 pub use self::reader::{HistoryReader, PastVersion, Scope};
 pub(crate) use self::recorder::Recorder;
 pub use self::rows::{
-    COVERAGE_KEY, HistoryTable, Row, Rows, Unreadable, change_key, floor_in, is_change_key, revision_of_row,
+    COVERAGE_KEY, HistoryTable, Row, Rows, Unreadable, change_key, floor_in, is_change_key,
+    revision_of_row,
 };
 use crate::Revision;
 use crate::snapshot::partition;
@@ -100,8 +101,13 @@ impl Coverage {
     /// The oldest revision at which the resource of a key can be read; `None` when it is left out.
     pub fn floor_of(&self, key: &[u8]) -> Option<Revision> {
         let resource = partition(key);
-        let resumed = self.resumed.iter().filter(|(prefix, _)| prefix == resource).map(|(_, revision)| *revision);
-        (!self.excluded.iter().any(|prefix| prefix == resource)).then(|| resumed.fold(self.floor, Revision::max))
+        let resumed = self
+            .resumed
+            .iter()
+            .filter(|(prefix, _)| prefix == resource)
+            .map(|(_, revision)| *revision);
+        (!self.excluded.iter().any(|prefix| prefix == resource))
+            .then(|| resumed.fold(self.floor, Revision::max))
     }
 }
 
@@ -141,13 +147,17 @@ impl HistoryDelta {
         let mut by_namespace = NamespaceIndex::default();
         changes.iter().for_each(|(change, _)| by_namespace.add(change));
         let timed = changes.iter().filter(|(change, _)| change.operation != Operation::Purged);
-        let clock_steps = clock_steps::between(timed.map(|(change, _)| (change.revision, change.time_ms)));
+        let clock_steps =
+            clock_steps::between(timed.map(|(change, _)| (change.revision, change.time_ms)));
         Self { changes: changes.to_vec(), by_namespace, clock_steps, ..Self::default() }
     }
 
     /// Whether there is nothing to write.
     pub fn is_empty(&self) -> bool {
-        self.changes.is_empty() && self.purged.is_empty() && self.coverage.is_none() && self.progress.is_none()
+        self.changes.is_empty()
+            && self.purged.is_empty()
+            && self.coverage.is_none()
+            && self.progress.is_none()
     }
 
     /// Whether data were removed on request, and are to leave the files now.
@@ -159,7 +169,11 @@ impl HistoryDelta {
 /// The namespace whose history has the changes of a key.
 pub fn namespace_of(key: &[u8]) -> Option<&[u8]> {
     let (resource, rest) = key.split_at(partition(key).len());
-    if resource == NAMESPACES { Some(rest) } else { rest.iter().position(|byte| *byte == b'/').map(|end| &rest[..end]) }
+    if resource == NAMESPACES {
+        Some(rest)
+    } else {
+        rest.iter().position(|byte| *byte == b'/').map(|end| &rest[..end])
+    }
 }
 
 fn has_heartbeats(key: &[u8]) -> bool {

@@ -82,13 +82,19 @@ impl<'a> HistoryReader<'a> {
     }
 
     /// The first change of a scope above `after` and above the floor.
-    pub fn next_change(&mut self, scope: Scope<'_>, after: Revision) -> Result<Option<Change>, Unreadable> {
+    pub fn next_change(
+        &mut self,
+        scope: Scope<'_>,
+        after: Revision,
+    ) -> Result<Option<Change>, Unreadable> {
         let first = after.max(self.coverage.floor).saturating_add(1);
         let found = match scope {
             Scope::Cluster => rows::change_from(self.rows, first)?,
             Scope::Namespace(namespace) => self.change_in(namespace, first)?,
             Scope::Key(key) => {
-                let Some(after) = self.coverage.floor_of(key).map(|floor| floor.max(after)) else { return Ok(None) };
+                let Some(after) = self.coverage.floor_of(key).map(|floor| floor.max(after)) else {
+                    return Ok(None);
+                };
                 self.chain.seek(self.rows, self.live, key, after)?;
                 self.chain.first_after(after).cloned()
             }
@@ -97,11 +103,17 @@ impl<'a> HistoryReader<'a> {
     }
 
     /// The first revisions above `after` at which the changes of a key can be cut into parts that are read independently.
-    pub fn cuts(&mut self, key: &[u8], mut after: Revision, count: usize) -> Result<Vec<Revision>, Unreadable> {
+    pub fn cuts(
+        &mut self,
+        key: &[u8],
+        mut after: Revision,
+        count: usize,
+    ) -> Result<Vec<Revision>, Unreadable> {
         let mut cuts = Vec::new();
         after = after.max(self.coverage.floor);
         while cuts.len() < count
-            && let Some((revision, _)) = seek_revision(self.rows, &index_key(BY_KEY, key, after.saturating_add(1)))?
+            && let Some((revision, _)) =
+                seek_revision(self.rows, &index_key(BY_KEY, key, after.saturating_add(1)))?
         {
             after = revision;
             cuts.push(revision);
@@ -110,12 +122,18 @@ impl<'a> HistoryReader<'a> {
     }
 
     /// The first change of a namespace from a revision on.
-    fn change_in(&mut self, namespace: &[u8], mut first: Revision) -> Result<Option<Change>, Unreadable> {
+    fn change_in(
+        &mut self,
+        namespace: &[u8],
+        mut first: Revision,
+    ) -> Result<Option<Change>, Unreadable> {
         let is_in = |change: &Change| namespace_of(&change.key) == Some(namespace);
-        while let Some(row) = seek_revision(self.rows, &index_key(BY_NAMESPACE, namespace, first))? {
+        while let Some(row) = seek_revision(self.rows, &index_key(BY_NAMESPACE, namespace, first))?
+        {
             let indexed = first_in_row(row, first);
             // A purge leaves the index as it is.
-            match rows::change_from(self.rows, indexed)?.filter(|change| change.revision == indexed) {
+            match rows::change_from(self.rows, indexed)?.filter(|change| change.revision == indexed)
+            {
                 Some(change) => return Ok(Some(change)),
                 None => first = indexed + 1,
             }
@@ -145,13 +163,21 @@ impl<'a> HistoryReader<'a> {
             if entry.mod_revision <= revision {
                 return Ok(PastVersion::Present(entry.clone()));
             }
-            if entry.create_revision > revision && !self.has_row_between(key, revision, entry.create_revision)? {
+            if entry.create_revision > revision
+                && !self.has_row_between(key, revision, entry.create_revision)?
+            {
                 return Ok(PastVersion::Absent);
             }
         }
         self.chain.seek(self.rows, self.live, key, revision)?;
         let at = match self.chain.first_after(revision).map(|later| later.previous) {
-            None => return Ok(self.live.get(key).cloned().map_or(PastVersion::Absent, PastVersion::Present)),
+            None => {
+                return Ok(self
+                    .live
+                    .get(key)
+                    .cloned()
+                    .map_or(PastVersion::Absent, PastVersion::Present));
+            }
             Some(None) => return Ok(PastVersion::Absent),
             Some(Some(at)) => at,
         };
@@ -161,20 +187,34 @@ impl<'a> HistoryReader<'a> {
     }
 
     /// Whether the index, which has every deletion, has a change of a key between two revisions.
-    fn has_row_between(&mut self, key: &[u8], after: Revision, before: Revision) -> Result<bool, Unreadable> {
+    fn has_row_between(
+        &mut self,
+        key: &[u8],
+        after: Revision,
+        before: Revision,
+    ) -> Result<bool, Unreadable> {
         let row = seek_revision(self.rows, &index_key(BY_KEY, key, after.saturating_add(1)))?;
         Ok(row.is_some_and(|(revision, _)| revision < before))
     }
 
     /// The first key with a prefix, and above `after`, that is live or in the index, which has every deletion.
-    pub fn next_key(&mut self, prefix: &[u8], after: Option<&[u8]>) -> Result<Option<Bytes>, Unreadable> {
+    pub fn next_key(
+        &mut self,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+    ) -> Result<Option<Bytes>, Unreadable> {
         let live = self.live.range(prefix, after).next().map(|entry| entry.key_bytes());
         let from = match after.filter(|after| *after >= prefix) {
             Some(after) => index_key(BY_KEY, after, Revision::MAX),
             None => index_key(BY_KEY, prefix, 0),
         };
         let changed = self.rows.seek(&from)?.and_then(|(key, _)| rows::indexed_name(BY_KEY, key));
-        Ok(changed.filter(|key| key.starts_with(prefix)).map(Bytes::from).into_iter().chain(live).min())
+        Ok(changed
+            .filter(|key| key.starts_with(prefix))
+            .map(Bytes::from)
+            .into_iter()
+            .chain(live)
+            .min())
     }
 
     /// The highest revision that has all changes up to a time, and no later one. There are several if the clock has shown that
@@ -189,16 +229,19 @@ impl<'a> HistoryReader<'a> {
         while passes.len() < PASSES_MAX {
             // A step directly above the floor leaves the first range empty.
             let known = if passes.is_empty() { after } else { after + 1 };
-            let step = rows::next_step_across(self.rows, known, time_ms)?.filter(|step| step.revision <= newest);
+            let step = rows::next_step_across(self.rows, known, time_ms)?
+                .filter(|step| step.revision <= newest);
             let through = step.map_or(newest, |step| step.revision - 1);
-            let last =
-                self.last_change_where(after, |change| change.revision <= through && change.time_ms <= time_ms)?;
+            let last = self.last_change_where(after, |change| {
+                change.revision <= through && change.time_ms <= time_ms
+            })?;
             let later = self.next_timed(last.as_ref().map_or(after, |change| change.revision))?;
             let (revision, end_ms) = match later.filter(|change| change.revision <= through) {
                 Some(change) => (change.revision - 1, change.time_ms),
                 None => (through, step.map_or(time_ms, |step| step.from_ms)),
             };
-            passes.push((revision, end_ms.abs_diff(last.map_or(start_ms, |change| change.time_ms))));
+            passes
+                .push((revision, end_ms.abs_diff(last.map_or(start_ms, |change| change.time_ms))));
 
             let Some(step) = step else {
                 // A wrong clock jumps forward as far as it steps back, and has never shown the times that it skipped.
@@ -215,9 +258,15 @@ impl<'a> HistoryReader<'a> {
     }
 
     /// The last change that must go so that none is older than a time, and the rest fits a budget.
-    pub fn last_expired(&mut self, oldest_ms: i64, budget_bytes: u64) -> Result<Option<Change>, Unreadable> {
+    pub fn last_expired(
+        &mut self,
+        oldest_ms: i64,
+        budget_bytes: u64,
+    ) -> Result<Option<Change>, Unreadable> {
         let excess = self.progress.bytes.saturating_sub(budget_bytes);
-        self.last_change_where(0, |change| change.time_ms < oldest_ms || change.bytes_before < excess)
+        self.last_change_where(0, |change| {
+            change.time_ms < oldest_ms || change.bytes_before < excess
+        })
     }
 
     /// Binary search, for a condition that holds of all changes above `after` up to one of them.
@@ -228,7 +277,8 @@ impl<'a> HistoryReader<'a> {
     ) -> Result<Option<Change>, Unreadable> {
         let mut last = self.next_timed(after)?.filter(&holds);
         let mut high = self.live.revision();
-        while let Some(low) = last.as_ref().map(|change| change.revision).filter(|low| *low < high) {
+        while let Some(low) = last.as_ref().map(|change| change.revision).filter(|low| *low < high)
+        {
             let middle = low + (high - low) / 2;
             match self.next_timed(middle)?.filter(&holds) {
                 Some(change) => last = Some(change),

@@ -4,7 +4,8 @@ use planted_bugs::planted;
 
 use super::rows::{self, Rows, Unreadable};
 use super::{
-    Change, ClockStep, Coverage, HistoryDelta, NamespaceIndex, Operation, Progress, Replaced, chain, has_heartbeats,
+    Change, ClockStep, Coverage, HistoryDelta, NamespaceIndex, Operation, Progress, Replaced,
+    chain, has_heartbeats,
 };
 use crate::Revision;
 use crate::command::{Attribution, HistoryCommand};
@@ -52,24 +53,35 @@ impl Recorder {
     }
 
     /// Records the events of one command.
-    pub(crate) fn record(&mut self, attribution: Option<&Attribution>, events: &[Event], delta: &mut HistoryDelta) {
+    pub(crate) fn record(
+        &mut self,
+        attribution: Option<&Attribution>,
+        events: &[Event],
+        delta: &mut HistoryDelta,
+    ) {
         if !self.coverage.is_on {
             return;
         }
         for (position, event) in events.iter().enumerate() {
             let is_object = event.entry.spliced().is_some();
-            let is_heartbeat = attribution.is_some_and(|by| by.is_heartbeat) && has_heartbeats(&event.entry.key);
+            let is_heartbeat =
+                attribution.is_some_and(|by| by.is_heartbeat) && has_heartbeats(&event.entry.key);
             if !is_object || is_heartbeat || self.coverage.floor_of(&event.entry.key).is_none() {
                 continue;
             }
-            if planted!(HistoryMissesWrite) && event.revision.is_multiple_of(20) && event.previous.is_none() {
+            if planted!(HistoryMissesWrite)
+                && event.revision.is_multiple_of(20)
+                && event.previous.is_none()
+            {
                 continue;
             }
             if let Some(attribution) = attribution {
                 self.advance_time(attribution.time_ms, event.revision, delta);
             }
             let author = attribution.and_then(|by| by.authors.get(position).or(by.authors.last()));
-            let (user, client) = author.map(|author| (author.user.clone(), author.client.clone())).unwrap_or_default();
+            let (user, client) = author
+                .map(|author| (author.user.clone(), author.client.clone()))
+                .unwrap_or_default();
             let previous = event.previous.as_deref();
             let texts = event.entry.key.len() + user.len() + client.len();
             let change = Change {
@@ -86,12 +98,18 @@ impl Recorder {
                 client,
                 previous: previous.map(Entry::revision_key),
             };
-            let kept = if planted!(HistoryKeepsNewVersion) { previous.map(|_| &*event.entry) } else { previous };
+            let kept = if planted!(HistoryKeepsNewVersion) {
+                previous.map(|_| &*event.entry)
+            } else {
+                previous
+            };
             let written = (!event.deleted).then_some(&*event.entry);
             let replaced = kept.map_or(Replaced::Nothing, |kept| chain::keep(kept, written));
             let version_bytes = match &replaced {
                 Replaced::Delta(delta) => delta.len(),
-                Replaced::Whole(_) | Replaced::Nothing => previous.map_or(0, |entry| entry.value_len()),
+                Replaced::Whole(_) | Replaced::Nothing => {
+                    previous.map_or(0, |entry| entry.value_len())
+                }
             };
             self.progress.bytes += (OVERHEAD_BYTES + texts + version_bytes) as u64;
             self.unindexed.add(&change);
@@ -100,7 +118,12 @@ impl Recorder {
     }
 
     /// Applies a command at the store's revision.
-    pub(crate) fn apply(&mut self, command: &HistoryCommand, revision: Revision, delta: &mut HistoryDelta) {
+    pub(crate) fn apply(
+        &mut self,
+        command: &HistoryCommand,
+        revision: Revision,
+        delta: &mut HistoryDelta,
+    ) {
         match command {
             HistoryCommand::Keep { time_ms, excluded } => {
                 self.advance_time(*time_ms, revision + 1, delta);
@@ -117,13 +140,18 @@ impl Recorder {
                 self.coverage = Coverage::default();
                 self.raise_floor(revision, None);
             }
-            HistoryCommand::Prune { through, time_ms } if (self.coverage.floor..=revision).contains(through) => {
+            HistoryCommand::Prune { through, time_ms }
+                if (self.coverage.floor..=revision).contains(through) =>
+            {
                 self.raise_floor(*through, Some(*time_ms));
                 self.coverage.has_gap = false;
             }
             HistoryCommand::Prune { .. } => {}
             HistoryCommand::Purge { key, revisions } => {
-                let kept = revisions.iter().copied().filter(|at| *at > self.coverage.floor && *at <= revision);
+                let kept = revisions
+                    .iter()
+                    .copied()
+                    .filter(|at| *at > self.coverage.floor && *at <= revision);
                 delta.purged.push((key.clone(), kept.collect()));
             }
         }
@@ -131,7 +159,8 @@ impl Recorder {
 
     /// Drops the oldest changes on this member alone.
     pub(crate) fn expire(&mut self, through: Revision, time_ms: i64) {
-        if self.coverage.is_on && through > self.coverage.floor && through <= self.progress.revision {
+        if self.coverage.is_on && through > self.coverage.floor && through <= self.progress.revision
+        {
             self.raise_floor(through, Some(time_ms));
             self.coverage.has_gap = true;
         }
@@ -143,7 +172,8 @@ impl Recorder {
             self.progress.revision = revision;
             delta.progress = Some(self.progress);
             if self.progress.bytes >= self.index_due_bytes {
-                (delta.by_namespace, delta.indexed) = (std::mem::take(&mut self.unindexed), Some(revision));
+                (delta.by_namespace, delta.indexed) =
+                    (std::mem::take(&mut self.unindexed), Some(revision));
                 self.index_due_bytes = self.progress.bytes.saturating_add(UNINDEXED_BYTES_MAX);
             }
         }
@@ -162,7 +192,11 @@ impl Recorder {
     fn advance_time(&mut self, time_ms: i64, revision: Revision, delta: &mut HistoryDelta) {
         if !(0..SKEW_MAX_MS).contains(&self.progress.time_ms.saturating_sub(time_ms)) {
             if time_ms < self.progress.time_ms {
-                delta.clock_steps.push(ClockStep { revision, from_ms: self.progress.time_ms, to_ms: time_ms });
+                delta.clock_steps.push(ClockStep {
+                    revision,
+                    from_ms: self.progress.time_ms,
+                    to_ms: time_ms,
+                });
             }
             self.progress.time_ms = time_ms;
         }

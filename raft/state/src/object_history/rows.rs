@@ -117,18 +117,23 @@ pub(super) fn seek_revision<'a>(
 ) -> Result<Option<(Revision, &'a [u8])>, Unreadable> {
     Ok(rows.seek(from)?.and_then(|(key, value)| {
         let (head, revision) = key.split_last_chunk()?;
-        (key.len() == from.len() && from.starts_with(head)).then_some((Revision::from_be_bytes(*revision), value))
+        (key.len() == from.len() && from.starts_with(head))
+            .then_some((Revision::from_be_bytes(*revision), value))
     }))
 }
 
 /// The value of the change at a revision that has one.
 pub(super) fn row_of(rows: &mut dyn Rows, revision: Revision) -> Result<&[u8], Unreadable> {
     let row = seek_revision(rows, &change_key(revision))?.filter(|(found, _)| *found == revision);
-    row.map(|(_, value)| value).ok_or_else(|| Unreadable(format!("the change at revision {revision} is missing")))
+    row.map(|(_, value)| value)
+        .ok_or_else(|| Unreadable(format!("the change at revision {revision} is missing")))
 }
 
 /// The first change from a revision on.
-pub(super) fn change_from(rows: &mut dyn Rows, first: Revision) -> Result<Option<Change>, Unreadable> {
+pub(super) fn change_from(
+    rows: &mut dyn Rows,
+    first: Revision,
+) -> Result<Option<Change>, Unreadable> {
     seek_revision(rows, &change_key(first))?.map(|(_, value)| decode(value)).transpose()
 }
 
@@ -138,7 +143,9 @@ pub(super) fn next_step_across(
     mut after: Revision,
     time_ms: i64,
 ) -> Result<Option<ClockStep>, Unreadable> {
-    while let Some((revision, value)) = seek_revision(rows, &index_key(CLOCK_STEPS, b"", after + 1))? {
+    while let Some((revision, value)) =
+        seek_revision(rows, &index_key(CLOCK_STEPS, b"", after + 1))?
+    {
         let step: ClockStep = decode(value)?;
         if (step.to_ms..step.from_ms).contains(&time_ms) {
             return Ok(Some(step));
@@ -150,7 +157,8 @@ pub(super) fn next_step_across(
 
 /// The first revision that the index by namespace may lack.
 pub(super) fn first_unindexed(rows: &mut dyn Rows) -> Result<Revision, Unreadable> {
-    Ok(mark::<Option<Revision>>(rows, INDEXED)?.map_or(Revision::MAX, |indexed| indexed.saturating_add(1)))
+    Ok(mark::<Option<Revision>>(rows, INDEXED)?
+        .map_or(Revision::MAX, |indexed| indexed.saturating_add(1)))
 }
 
 fn encode<'a, T: Serialize>(bytes: &'a mut Vec<u8>, value: &T) -> &'a [u8] {
@@ -163,13 +171,17 @@ fn encode<'a, T: Serialize>(bytes: &'a mut Vec<u8>, value: &T) -> &'a [u8] {
 
 /// Decodes a value, or its first part.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Unreadable> {
-    let body = bytes.strip_prefix(&[VERSION]).ok_or_else(|| Unreadable("a row has another version".to_owned()))?;
+    let body = bytes
+        .strip_prefix(&[VERSION])
+        .ok_or_else(|| Unreadable("a row has another version".to_owned()))?;
     let decoded = bincode::serde::decode_from_slice(body, bincode::config::standard());
     decoded.map(|(value, _)| value).map_err(|error| Unreadable(error.to_string()))
 }
 
 fn mark<T: DeserializeOwned + Default>(rows: &mut dyn Rows, key: &[u8]) -> Result<T, Unreadable> {
-    rows.seek(key)?.filter(|(found, _)| *found == key).map_or_else(|| Ok(T::default()), |(_, value)| decode(value))
+    rows.seek(key)?
+        .filter(|(found, _)| *found == key)
+        .map_or_else(|| Ok(T::default()), |(_, value)| decode(value))
 }
 
 pub(super) fn marks(rows: &mut dyn Rows) -> Result<(Coverage, Progress), Unreadable> {
@@ -188,8 +200,17 @@ impl HistoryDelta {
     ) -> Result<(), E> {
         let buffer = &mut Vec::with_capacity(ROW_BYTES);
         for (change, replaced) in &self.changes {
-            let sealed = change.previous.filter(|_| *replaced == Replaced::Nothing).map(&mut stored).transpose()?;
-            write_change(change, sealed.map(Replaced::Whole).as_ref().unwrap_or(replaced), buffer, &mut write);
+            let sealed = change
+                .previous
+                .filter(|_| *replaced == Replaced::Nothing)
+                .map(&mut stored)
+                .transpose()?;
+            write_change(
+                change,
+                sealed.map(Replaced::Whole).as_ref().unwrap_or(replaced),
+                buffer,
+                &mut write,
+            );
         }
         for (key, revisions) in &self.purged {
             for revision in revisions {
@@ -197,8 +218,18 @@ impl HistoryDelta {
                 write(index_key_in(buffer, BY_KEY, key, *revision), None);
             }
             let Some(&revision) = revisions.last() else { continue };
-            let (key, user, client, operation) = (key.clone(), String::new(), String::new(), Operation::Purged);
-            let left = Change { revision, time_ms: 0, bytes_before: 0, key, operation, user, client, previous: None };
+            let (key, user, client, operation) =
+                (key.clone(), String::new(), String::new(), Operation::Purged);
+            let left = Change {
+                revision,
+                time_ms: 0,
+                bytes_before: 0,
+                key,
+                operation,
+                user,
+                client,
+                previous: None,
+            };
             write_change(&left, &Replaced::Nothing, buffer, &mut write);
         }
         for (namespace, last, earlier) in self.by_namespace.rows() {
@@ -227,7 +258,10 @@ fn write_change(
     write: &mut impl FnMut(&[u8], Option<&[u8]>),
 ) {
     write(&change_key(change.revision), Some(encode(buffer, &(change, replaced))));
-    if matches!(replaced, Replaced::Whole(_)) || change.operation == Operation::Purged || has_heartbeats(&change.key) {
+    if matches!(replaced, Replaced::Whole(_))
+        || change.operation == Operation::Purged
+        || has_heartbeats(&change.key)
+    {
         write(index_key_in(buffer, BY_KEY, &change.key, change.revision), Some(&[]));
     }
 }

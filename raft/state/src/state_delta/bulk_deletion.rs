@@ -22,7 +22,10 @@ impl BulkDeletion {
     }
 
     pub(crate) fn into_events(self) -> impl Iterator<Item = Event> {
-        self.entries.into_iter().zip(storage_keys(self.first)).map(|(entry, at)| Event::deletion(entry, at))
+        self.entries
+            .into_iter()
+            .zip(storage_keys(self.first))
+            .map(|(entry, at)| Event::deletion(entry, at))
     }
 
     pub(crate) fn contains(&self, key: &[u8]) -> bool {

@@ -98,7 +98,8 @@ impl MemoryUsage {
         if commands.iter().all(|command| self.accepts(command, exemption, &state)) {
             return None;
         }
-        let [used, budget] = [self.used_bytes, self.budget_bytes].map(|bytes| bytes as f64 / f64::from(1 << 20));
+        let [used, budget] =
+            [self.used_bytes, self.budget_bytes].map(|bytes| bytes as f64 / f64::from(1 << 20));
         let message = format!(
             "it holds {used:.1} MiB, its memory budget is {budget:.1} MiB, and this write would grow it; \
              delete objects, give the masters more memory, or raise --memory-budget"
@@ -110,14 +111,19 @@ impl MemoryUsage {
         match command.unattributed() {
             Command::EtcdTxn(txn) => self.accepts_txn(txn, state),
             Command::LeaseGrant { .. } | Command::LeaseGrantSigned { .. } => false,
-            other => other.object_writes().iter().all(|write| self.accepts_object(write, exemption, state)),
+            other => other
+                .object_writes()
+                .iter()
+                .all(|write| self.accepts_object(write, exemption, state)),
         }
     }
 
     fn accepts_txn(self, txn: &Txn, state: &Snapshot) -> bool {
         txn.then.iter().chain(&txn.otherwise).all(|op| match op {
             Op::Put(put) => put.value.as_ref().is_none_or(|value| {
-                state.get(&put.key).is_some_and(|old| value.len() <= old.value_len() + self.tolerated_growth())
+                state
+                    .get(&put.key)
+                    .is_some_and(|old| value.len() <= old.value_len() + self.tolerated_growth())
             }),
             Op::Range(_) | Op::Delete(_) => true,
             Op::Txn(inner) => self.accepts_txn(inner, state),
@@ -138,11 +144,17 @@ impl MemoryUsage {
         if self.has_room_for_clients() { SLIGHT_GROWTH_BYTES } else { 0 }
     }
 
-    fn accepts_object(self, write: &ObjectCommand, exemption: Option<Exemption>, state: &Snapshot) -> bool {
+    fn accepts_object(
+        self,
+        write: &ObjectCommand,
+        exemption: Option<Exemption>,
+        state: &Snapshot,
+    ) -> bool {
         let Action::Put(new) = &write.action else { return true };
         let is_remedy = exemption == Some(Exemption::Administrator) && self.has_room_for_remedies();
         let Some(old) = state.get(&write.key) else {
-            let is_policy = has_prefix(&write.key, &POLICY_PREFIXES) && new.len() <= STATUS_OBJECT_BYTES_MAX;
+            let is_policy =
+                has_prefix(&write.key, &POLICY_PREFIXES) && new.len() <= STATUS_OBJECT_BYTES_MAX;
             return is_system_object(write) || (is_remedy && is_policy);
         };
         let old_bytes = old.value_len() - old.spliced().map_or(0, |version| version.range().len());
@@ -159,8 +171,10 @@ impl MemoryUsage {
         }
 
         let may_report = exemption.is_some() || self.has_room_for_clients();
-        let has_status = has_prefix(&write.key, &["/registry/core/pods/", LEASES]) || is_terminating(&old.value());
-        let is_status = write.epoch.is_some() || is_heartbeat(&write.key, new) || (may_report && has_status);
+        let has_status = has_prefix(&write.key, &["/registry/core/pods/", LEASES])
+            || is_terminating(&old.value());
+        let is_status =
+            write.epoch.is_some() || is_heartbeat(&write.key, new) || (may_report && has_status);
         is_status && new.len() <= STATUS_OBJECT_BYTES_MAX
     }
 }
@@ -170,7 +184,8 @@ fn is_terminating(json: &[u8]) -> bool {
 }
 
 fn is_heartbeat(key: &[u8], new: &Payload) -> bool {
-    has_prefix(key, &["/registry/core/nodes/"]) || (has_prefix(key, &[LEASES]) && new.len() <= LEASE_BYTES_MAX)
+    has_prefix(key, &["/registry/core/nodes/"])
+        || (has_prefix(key, &[LEASES]) && new.len() <= LEASE_BYTES_MAX)
 }
 
 fn has_prefix(key: &[u8], prefixes: &[&str]) -> bool {
@@ -205,7 +220,9 @@ mod tests {
     const NODE: &str = "/registry/core/nodes/a";
 
     fn write(key: &'static str, metadata: &str, bytes: usize) -> ObjectCommand {
-        let json = format!(r#"{{"metadata":{{{metadata}"name":"a"}},"data":"{}"}}"#, "x".repeat(bytes)).into();
+        let json =
+            format!(r#"{{"metadata":{{{metadata}"name":"a"}},"data":"{}"}}"#, "x".repeat(bytes))
+                .into();
         let action = Action::Put(Payload::Object { json, splice_at: 13 });
         ObjectCommand { key: key.into(), epoch: None, expect: Expect::Any, action }
     }
@@ -219,21 +236,36 @@ mod tests {
     }
 
     fn put(key: &'static str, bytes: usize) -> Command {
-        let put = Put { key: key.into(), value: Some(vec![0; bytes].into()), lease: Some(0), want_previous: false };
+        let put = Put {
+            key: key.into(),
+            value: Some(vec![0; bytes].into()),
+            lease: Some(0),
+            want_previous: false,
+        };
         Command::EtcdTxn(Txn { then: vec![Op::Put(put)], ..Txn::default() })
     }
 
     fn state_after(commands: Vec<Command>) -> State {
         let mut state = State::new(Arc::new(NoKeys));
         for (command, sequence) in commands.into_iter().zip(1..) {
-            state.apply(&[SequencedCommand { id: CommandId { boot: 1, sequence }, low_water: 0, command }]);
+            state.apply(&[SequencedCommand {
+                id: CommandId { boot: 1, sequence },
+                low_water: 0,
+                command,
+            }]);
         }
         state
     }
 
     #[test]
     fn size_follows_writes_and_is_the_same_after_a_load() {
-        let state = state_after(vec![object(MAP, 900), put("k", 500), put("k", 9), delete(MAP), delete(MAP)]);
+        let state = state_after(vec![
+            object(MAP, 900),
+            put("k", 500),
+            put("k", 9),
+            delete(MAP),
+            delete(MAP),
+        ]);
         assert_eq!(state.size_bytes(), 10 + OVERHEAD_BYTES);
         let mut loaded = state_after(Vec::new());
         loaded.load_entries(state.snapshot().range(b"", None).cloned());
@@ -274,11 +306,17 @@ mod tests {
     #[test]
     fn full_store_refuses_growth_and_accepts_the_rest() {
         let state = state_after(vec![object(MAP, 100_000), object(NODE, 60_000), put("k", 10)]);
-        let by_manager = |key| Command::Object(ObjectCommand { epoch: Some(1), ..write(key, "", 0) });
-        let terminating = |bytes| Command::Object(write(MAP, r#""deletionTimestamp":"now","#, bytes));
+        let by_manager =
+            |key| Command::Object(ObjectCommand { epoch: Some(1), ..write(key, "", 0) });
+        let terminating =
+            |bytes| Command::Object(write(MAP, r#""deletionTimestamp":"now","#, bytes));
         let encrypted = |key, bytes| {
-            let payload =
-                Payload::Sealed { key_id: 1, nonce: [0; 12], ciphertext: vec![0; bytes].into(), splice_at: 13 };
+            let payload = Payload::Sealed {
+                key_id: 1,
+                nonce: [0; 12],
+                ciphertext: vec![0; bytes].into(),
+                splice_at: 13,
+            };
             Command::Object(ObjectCommand { action: Action::Put(payload), ..write(key, "", 0) })
         };
         // Whether it is accepted at the budget, and far above it.
@@ -298,9 +336,17 @@ mod tests {
             ("an encrypted node's status", encrypted(NODE, 62_000), [true, true]),
             ("a larger encrypted object", encrypted(MAP, 101_000), [false, false]),
             ("a node that keeps growing", object(NODE, 66_000), [false, false]),
-            ("a node's Lease", object("/registry/coordination.k8s.io/leases/kube-node-lease/a", 0), [true, true]),
+            (
+                "a node's Lease",
+                object("/registry/coordination.k8s.io/leases/kube-node-lease/a", 0),
+                [true, true],
+            ),
             ("a controller's pod", by_manager("/registry/core/pods/n/p"), [false, false]),
-            ("the masters' endpoints", by_manager("/registry/core/endpoints/default/kubernetes"), [true, true]),
+            (
+                "the masters' endpoints",
+                by_manager("/registry/core/endpoints/default/kubernetes"),
+                [true, true],
+            ),
             ("a new leader", Command::OpenEpoch { holder: 1 }, [true, true]),
         ] {
             let accepts = |used_bytes| {

@@ -41,7 +41,14 @@ impl Compare {
 impl RangeRead {
     /// A read of the latest revision with default options.
     pub fn of(keys: KeyRange) -> Self {
-        Self { keys, revision: None, limit: 0, sort: Sort::default(), count_only: false, bounds: Bounds::default() }
+        Self {
+            keys,
+            revision: None,
+            limit: 0,
+            sort: Sort::default(),
+            count_only: false,
+            bounds: Bounds::default(),
+        }
     }
 
     /// Reads a snapshot. The caller provides one of the requested revision.
@@ -54,7 +61,11 @@ impl RangeRead {
             return found;
         }
         let sorted = self.sort != Sort::default();
-        let limit = if self.limit == 0 { usize::MAX } else { usize::try_from(self.limit).unwrap_or(usize::MAX) };
+        let limit = if self.limit == 0 {
+            usize::MAX
+        } else {
+            usize::try_from(self.limit).unwrap_or(usize::MAX)
+        };
         for entry in state.between(&self.keys) {
             found.count += 1;
             if self.count_only || !self.bounds.admits(entry) {

@@ -90,9 +90,17 @@ impl RecentEvents {
     }
 
     /// All events of a prefix above a revision, possibly among others. `None` when some have been dropped.
-    pub(super) fn after(&self, prefix: &[u8], after: Revision) -> Option<impl Iterator<Item = &Event>> {
+    pub(super) fn after(
+        &self,
+        prefix: &[u8],
+        after: Revision,
+    ) -> Option<impl Iterator<Item = &Event>> {
         let resource = partition(prefix);
-        let own = if resource.is_empty() { &self.all } else { self.resources.get(resource).unwrap_or(&self.quiet) };
+        let own = if resource.is_empty() {
+            &self.all
+        } else {
+            self.resources.get(resource).unwrap_or(&self.quiet)
+        };
         let ring = [own, &self.all].into_iter().find(|ring| ring.floor <= after)?;
         Some(ring.events.range(ring.events.partition_point(|event| event.revision <= after)..))
     }
@@ -104,7 +112,10 @@ impl RecentEvents {
                 ring.push(event.clone());
             } else {
                 let new = Ring { floor: self.quiet.floor, ..Ring::default() };
-                self.resources.entry(Bytes::copy_from_slice(resource)).or_insert(new).push(event.clone());
+                self.resources
+                    .entry(Bytes::copy_from_slice(resource))
+                    .or_insert(new)
+                    .push(event.clone());
             }
             self.resources_bytes += event_bytes(&event);
             if self.resources_bytes > self.bytes_max {
@@ -136,7 +147,8 @@ impl RecentEvents {
     pub(super) fn drop_old(&mut self) {
         let limit = self.newest_at_last_drop;
         self.newest_at_last_drop = self.newest();
-        self.all.pop_while(|ring, oldest| ring.events.len() > EVENTS_MIN && oldest.revision <= limit);
+        self.all
+            .pop_while(|ring, oldest| ring.events.len() > EVENTS_MIN && oldest.revision <= limit);
         self.all.events.shrink_to(EVENTS_MIN);
         for ring in self.resources.values_mut() {
             self.resources_bytes -= ring.pop_while(|_, oldest| oldest.revision <= limit);
@@ -168,7 +180,11 @@ mod tests {
     fn write(recent: &mut RecentEvents, prefix: &str, count: usize) {
         for _ in 0..count {
             let revision = recent.newest() + 1;
-            let entry = crate::entry::tests::entry(&format!("{prefix}a"), Payload::Opaque("value".into()), revision);
+            let entry = crate::entry::tests::entry(
+                &format!("{prefix}a"),
+                Payload::Opaque("value".into()),
+                revision,
+            );
             recent.push(Event { revision, entry: Arc::new(entry), previous: None, deleted: false });
         }
     }

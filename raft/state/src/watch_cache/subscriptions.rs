@@ -66,14 +66,20 @@ impl Subscriptions {
         mut position: Revision,
     ) -> Revision {
         if let Some(current) = subscription {
-            let Some(through) = current.unchanged_through.get() else { return position.max(self.revision) };
+            let Some(through) = current.unchanged_through.get() else {
+                return position.max(self.revision);
+            };
             position = position.max(*through);
         }
         let new = || {
-            Arc::new(Subscription { prefix: prefix.clone(), unchanged_through: OnceLock::new(), ended: Notify::new() })
+            Arc::new(Subscription {
+                prefix: prefix.clone(),
+                unchanged_through: OnceLock::new(),
+                ended: Notify::new(),
+            })
         };
-        *subscription =
-            (position >= self.revision).then(|| self.by_prefix.entry(prefix.clone()).or_insert_with(new).clone());
+        *subscription = (position >= self.revision)
+            .then(|| self.by_prefix.entry(prefix.clone()).or_insert_with(new).clone());
         position
     }
 
@@ -87,7 +93,12 @@ impl Subscriptions {
     }
 
     /// Ends the subscriptions of all prefixes of a key that changes at a revision.
-    pub(super) fn end_matching(&mut self, mut key: &[u8], revision: Revision, wakeups: &mut Wakeups) {
+    pub(super) fn end_matching(
+        &mut self,
+        mut key: &[u8],
+        revision: Revision,
+        wakeups: &mut Wakeups,
+    ) {
         // Every indexed prefix of a key is also a prefix of the key's predecessor in the index.
         while let Some((nearest, _)) =
             self.by_prefix.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()

@@ -34,7 +34,9 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         if let Some(address) = &args.etcd {
             let address = address.trim_start_matches("http://").trim_end_matches('/');
             if address.contains("://") {
-                bail!("--etcd must be an address without TLS: give the member an http URL in --listen-metrics-urls");
+                bail!(
+                    "--etcd must be an address without TLS: give the member an http URL in --listen-metrics-urls"
+                );
             }
             if !readiness::etcd_healthy(address, Duration::from_millis(args.timeout_ms)).await? {
                 bail!("http://{address}/health does not answer with 200");
@@ -45,7 +47,9 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
 
         let mut routing = Routing::default();
         let (ca_pem, servers) = match &args.ca {
-            Some(ca) if args.access.servers.is_empty() => (read_file(ca)?, vec!["127.0.0.1:6443".to_owned()]),
+            Some(ca) if args.access.servers.is_empty() => {
+                (read_file(ca)?, vec!["127.0.0.1:6443".to_owned()])
+            }
             Some(ca) => (read_file(ca)?, args.access.servers),
             None => {
                 let current = args.access.current()?;
@@ -59,7 +63,10 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             // A name can stand for several masters, and their certificates may have only their IP addresses.
             if routing.proxy_url.is_none() {
                 match tokio::net::lookup_host(server).await {
-                    Ok(resolved) => addresses = resolved.map(|address| address.to_string()).chain(addresses).collect(),
+                    Ok(resolved) => {
+                        addresses =
+                            resolved.map(|address| address.to_string()).chain(addresses).collect()
+                    }
                     // The proxy may know the name.
                     Err(_) if routing.uses_environment_proxy => {}
                     Err(error) => return Err(error).with_context(|| format!("resolving {server}")),
@@ -77,6 +84,9 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
                 }
             }
         }
-        bail!("{} is not ready or not reachable, or its certificate is not trusted", servers.join(", "))
+        bail!(
+            "{} is not ready or not reachable, or its certificate is not trusted",
+            servers.join(", ")
+        )
     })
 }

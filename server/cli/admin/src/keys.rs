@@ -54,14 +54,21 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             return on_installed_masters(&args).await;
         }
         let mut keyring = Keyring::open(&args.files[0])?;
-        let copies = args.files.iter().map(|file| Keyring::open(file)).collect::<Result<Vec<_>>>()?;
+        let copies =
+            args.files.iter().map(|file| Keyring::open(file)).collect::<Result<Vec<_>>>()?;
         for (file, copy) in args.files.iter().zip(&copies) {
-            ensure!(copy.text() == keyring.text(), "{} differs from the first file", file.display());
+            ensure!(
+                copy.text() == keyring.text(),
+                "{} differs from the first file",
+                file.display()
+            );
         }
         let client = Client::new(args.cluster.options()?)?;
         check_masters(&client, &keyring).await?;
         match args.step {
-            Step::Rotate => bail!("`trireme keys rotate` takes no file: it changes those of all installed masters"),
+            Step::Rotate => bail!(
+                "`trireme keys rotate` takes no file: it changes those of all installed masters"
+            ),
             Step::Add => keyring.add()?,
             Step::Promote => keyring.promote()?,
             Step::Reencrypt => return reencrypt(&client).await,
@@ -95,7 +102,9 @@ async fn on_installed_masters(args: &Args) -> Result<()> {
     }
     let client = key_rotation::rotate(&args.rollout).await?;
     reencrypt(&client).await.context("the re-encryption is incomplete: run this command again")?;
-    say!("\nThe old recovery key cannot decrypt new backups. Save the new one now, and keep it off this machine:\n");
+    say!(
+        "\nThe old recovery key cannot decrypt new backups. Save the new one now, and keep it off this machine:\n"
+    );
     say!("  (umask 077; trireme snapshot recovery-key > new.key)\n");
     say!("Tokens of the older keys stay valid until `trireme keys retire`.");
     Ok(())
@@ -103,16 +112,24 @@ async fn on_installed_masters(args: &Args) -> Result<()> {
 
 async fn check_masters(client: &Client, keyring: &Keyring) -> Result<()> {
     let ClusterReport { mut members, .. } = api_json::from_value(client.get(cluster::PATH).await?)?;
-    members.retain(|member| member.report.as_ref().is_none_or(|report| report.keyring != keyring.fingerprint()));
+    members.retain(|member| {
+        member.report.as_ref().is_none_or(|report| report.keyring != keyring.fingerprint())
+    });
     let names: Vec<String> = members.into_iter().map(|member| member.name).collect();
-    ensure!(names.is_empty(), "not running with this secrets.key: {}; restart with it first", names.join(", "));
+    ensure!(
+        names.is_empty(),
+        "not running with this secrets.key: {}; restart with it first",
+        names.join(", ")
+    );
     Ok(())
 }
 
 async fn reencrypt(client: &Client) -> Result<()> {
     let mut progress = Progress::default();
     loop {
-        let next = api_json::from_value(client.create(reencryption::PATH, &api_json::to_value(&progress)?).await?)?;
+        let next = api_json::from_value(
+            client.create(reencryption::PATH, &api_json::to_value(&progress)?).await?,
+        )?;
         if progress == next {
             say!("{} objects are encrypted under the active key", progress.count);
             return Ok(());

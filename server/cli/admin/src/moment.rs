@@ -10,8 +10,10 @@ use jiff::{Span, Timestamp, Zoned};
 
 const UNKNOWN: &str = "a moment is 10m (ago), 14:05, 2pm, \"yesterday 14:05\", \"2026-03-01 14:05 UTC\", 2026-03-01T14:05:00Z, or a revision";
 const NEEDS_TIME: &str = "this day needs a time, as in \"yesterday 14:05\"; 1d is 24 hours ago";
-const TIME_OR_REVISION: &str = "this is ambiguous: write a time with a colon, or a revision without a leading zero";
-const CLOCKS_CHANGED: &str = "this time is ambiguous, because clocks changed then; add an offset such as +02:00";
+const TIME_OR_REVISION: &str =
+    "this is ambiguous: write a time with a colon, or a revision without a leading zero";
+const CLOCKS_CHANGED: &str =
+    "this time is ambiguous, because clocks changed then; add an offset such as +02:00";
 const DAY_OR_MONTH: &str = "the order of day and month is ambiguous; write the date as 2026-03-01";
 
 /// A point in the history.
@@ -85,9 +87,12 @@ fn on_the_clock(text: &str, now: &Zoned) -> Result<Timestamp, &'static str> {
 
 /// Splits off `Z`, `UTC`, `+02:00`, `UTC+02`, `Europe/Athens` or `[Europe/Athens]`. Abbreviations such as EST are ambiguous.
 fn split_zone(text: &str) -> Option<(&str, TimeZone)> {
-    let without_utc = |text| ["utc", "gmt", "z"].iter().find_map(|name| str::strip_suffix(text, *name));
+    let without_utc =
+        |text| ["utc", "gmt", "z"].iter().find_map(|name| str::strip_suffix(text, *name));
     let bracketed = text.strip_suffix(']').and_then(|text| text.split_once('['));
-    if let Some((rest, name)) = bracketed.or(text.rsplit_once(' ').filter(|(_, name)| name.contains('/'))) {
+    if let Some((rest, name)) =
+        bracketed.or(text.rsplit_once(' ').filter(|(_, name)| name.contains('/')))
+    {
         return Some((rest, TimeZone::get(name).ok()?));
     }
     if let Some(rest) = without_utc(text) {
@@ -119,7 +124,9 @@ fn time_of_day(text: &str, has_date: bool) -> Option<Time> {
     let time: Time = format!("T{padding}{digits}").parse().ok()?;
     match time.hour() {
         _ if of_twelve.is_none() => Some(time),
-        hour @ 1..=12 => time.with().hour(hour % 12 + if text.ends_with("pm") { 12 } else { 0 }).build().ok(),
+        hour @ 1..=12 => {
+            time.with().hour(hour % 12 + if text.ends_with("pm") { 12 } else { 0 }).build().ok()
+        }
         _ => None,
     }
 }
@@ -198,7 +205,11 @@ mod tests {
             ("soon", None),
             ("", None),
         ] {
-            assert_eq!(Moment::parse(text, &now).ok().map(|moment| moment.to_string()).as_deref(), expected, "{text}");
+            assert_eq!(
+                Moment::parse(text, &now).ok().map(|moment| moment.to_string()).as_deref(),
+                expected,
+                "{text}"
+            );
         }
         for (text, why) in [
             ("yesterday", NEEDS_TIME),

@@ -27,10 +27,14 @@ pub(crate) async fn fetch_report(access: &Options) -> Result<Value, Error> {
         return Err(Error::Broken("no API server is configured".to_owned()));
     }
 
-    let ask =
-        async |endpoint| Client::new(Options { endpoints: vec![endpoint], ..access.clone() })?.get(cluster::PATH).await;
+    let ask = async |endpoint| {
+        Client::new(Options { endpoints: vec![endpoint], ..access.clone() })?
+            .get(cluster::PATH)
+            .await
+    };
     let deadline = Instant::now() + REPORT_WAIT;
-    let (mut best, mut pending) = select_ok(endpoints.into_iter().map(|endpoint| ask(endpoint).boxed_local())).await?;
+    let (mut best, mut pending) =
+        select_ok(endpoints.into_iter().map(|endpoint| ask(endpoint).boxed_local())).await?;
     while !rank(&best).0
         && !pending.is_empty()
         && let Ok(Ok((report, rest))) = timeout_at(deadline, select_ok(pending)).await
@@ -44,7 +48,10 @@ pub(crate) async fn fetch_report(access: &Options) -> Result<Value, Error> {
 /// Whether a report shows a leader, and how many running masters.
 fn rank(report: &Value) -> (bool, usize) {
     let cluster: ClusterReport = api_json::from_value(report.clone()).unwrap_or_default();
-    (Outage::of(&cluster).is_none(), cluster.members.iter().filter(|member| member.report.is_some()).count())
+    (
+        Outage::of(&cluster).is_none(),
+        cluster.members.iter().filter(|member| member.report.is_some()).count(),
+    )
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +97,8 @@ impl<'a> Outage<'a> {
 
     /// The running member with the latest log.
     pub(crate) fn latest(&self) -> Option<&'a MemberReport> {
-        let running = || self.members.iter().filter_map(|member| Some((member, member.report.as_ref()?)));
+        let running =
+            || self.members.iter().filter_map(|member| Some((member, member.report.as_ref()?)));
         let has_terms = running().all(|(_, report)| report.last_term.is_some());
         let latest = running().rev().max_by_key(|(member, report)| {
             // Without terms, a longer log may end with entries of a deposed leader.
@@ -104,7 +112,11 @@ impl<'a> Outage<'a> {
     pub(crate) fn describe(&self, member: &MemberReport) -> String {
         let why = member.error.as_deref().unwrap_or_default();
         let Some(report) = &member.report else {
-            return if member.lacks_data { format!("runs, but {why}") } else { format!("does not answer: {why}") };
+            return if member.lacks_data {
+                format!("runs, but {why}")
+            } else {
+                format!("does not answer: {why}")
+            };
         };
         let term = report.last_term.map(|term| format!(" of term {term}")).unwrap_or_default();
         let is_latest = self.latest().is_some_and(|latest| latest.id == member.id);
@@ -127,13 +139,17 @@ impl<'a> Outage<'a> {
     /// The next step that cannot lose data, and the one that may if there is no other.
     pub(crate) fn next_step(&self) -> String {
         const RECOVERY: &str = "docs/operate/lost-quorum.md";
-        let names = |state| self.voters(state).map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
+        let names = |state| {
+            self.voters(state).map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ")
+        };
         if self.members.is_empty() {
             return "ask another master, with --server".to_owned();
         }
         if self.voters(MemberState::Running).count() >= self.quorum() {
-            let ports: Vec<&str> =
-                self.voters(MemberState::Running).map(|member| member.peer_address.as_str()).collect();
+            let ports: Vec<&str> = self
+                .voters(MemberState::Running)
+                .map(|member| member.peer_address.as_str())
+                .collect();
             return format!(
                 "if they have just started, ask again. Otherwise open {} between them, and read their logs",
                 ports.join(", ")
@@ -148,7 +164,10 @@ impl<'a> Outage<'a> {
 
         let otherwise = match self.latest() {
             Some(latest) => {
-                format!("stop all masters and run `trireme cluster recover` on {}: {RECOVERY}", latest.name)
+                format!(
+                    "stop all masters and run `trireme cluster recover` on {}: {RECOVERY}",
+                    latest.name
+                )
             }
             None => "restore a backup: docs/operate/lost-cluster.md".to_owned(),
         };
@@ -192,7 +211,10 @@ mod tests {
             }),
             ..MemberReport::default()
         };
-        ClusterReport { members: (1..).zip(words.split_whitespace()).map(member).collect(), ..ClusterReport::default() }
+        ClusterReport {
+            members: (1..).zip(words.split_whitespace()).map(member).collect(),
+            ..ClusterReport::default()
+        }
     }
 
     #[test]

@@ -61,8 +61,11 @@ pub fn printable(text: &str) -> String {
 /// A field's name as a key of YAML: quoted, unless it can only be read as that string.
 fn key(name: &str) -> String {
     let is_word = name.starts_with(|first: char| first.is_ascii_alphabetic())
-        && name.chars().all(|character| character.is_ascii_alphanumeric() || "_./-".contains(character));
-    let is_reserved = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"].contains(&&*name.to_lowercase());
+        && name
+            .chars()
+            .all(|character| character.is_ascii_alphanumeric() || "_./-".contains(character));
+    let is_reserved = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"]
+        .contains(&&*name.to_lowercase());
     if is_word && !is_reserved { name.to_owned() } else { Value::from(name).to_string() }
 }
 
@@ -105,7 +108,10 @@ mod tests {
 
     #[test]
     fn what_steers_a_terminal_is_escaped() {
-        assert_eq!(printable("a\x1b[2J\r\n\u{9b}\u{202e}é"), r"a\u001b[2J\u000d\u000a\u009b\u202eé");
+        assert_eq!(
+            printable("a\x1b[2J\r\n\u{9b}\u{202e}é"),
+            r"a\u001b[2J\u000d\u000a\u009b\u202eé"
+        );
     }
 
     #[test]

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use api_kube::{Client, Routing};
-use api_types::certificates::{CertificateSigningRequest, CertificateSigningRequestStatus, KeyUsage};
+use api_types::certificates::{
+    CertificateSigningRequest, CertificateSigningRequestStatus, KeyUsage,
+};
 use api_types::{ConditionStatus, View, fill, typed};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -95,8 +97,9 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             },
         });
         let signed = tokio::time::timeout(SIGNING_LIMIT, approve(&client, request)).await;
-        let cert_pem =
-            signed.context("the leader did not sign the certificate: it needs ca.key in its --tls-dir")??;
+        let cert_pem = signed.context(
+            "the leader did not sign the certificate: it needs ca.key in its --tls-dir",
+        )??;
         let pair = CertifiedKey { cert_pem, key_pem: key.serialize_pem() };
         say!("{}", kubeconfig::of_user(&user, &server, &access.ca_pem, &pair).trim_end());
         Ok(())
@@ -105,10 +108,14 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
 
 /// Creates and approves a request, and waits for its certificate.
 async fn approve(client: &Client, request: CertificateSigningRequest) -> Result<String> {
-    let mut request = CertificateSigningRequest::from_json(client.create(REQUESTS, request.json()).await?);
+    let mut request =
+        CertificateSigningRequest::from_json(client.create(REQUESTS, request.json()).await?);
     let path = format!("{REQUESTS}/{}", request.metadata().name());
     fill!(request, status: { conditions: [{ type: "Approved", status: ConditionStatus::True, reason: "TriremeKubeconfig" }] });
-    client.update(&format!("{path}/approval"), request.json()).await.context("approving the request")?;
+    client
+        .update(&format!("{path}/approval"), request.json())
+        .await
+        .context("approving the request")?;
     loop {
         let stored = client.get(&path).await?;
         let status = CertificateSigningRequest::of(&stored).status();
@@ -116,7 +123,11 @@ async fn approve(client: &Client, request: CertificateSigningRequest) -> Result<
             return Ok(String::from_utf8(STANDARD.decode(certificate)?)?);
         }
         let failure = status.conditions().condition("Failed");
-        ensure!(failure.is_none(), "the request has failed: {}", failure.map_or("", |it| it.message()));
+        ensure!(
+            failure.is_none(),
+            "the request has failed: {}",
+            failure.map_or("", |it| it.message())
+        );
         tokio::time::sleep(POLL).await;
     }
 }

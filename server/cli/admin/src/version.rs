@@ -17,10 +17,10 @@ pub struct Args {
 /// Runs the command. Only a build from files that cannot have been edited knows its commit.
 pub fn run(args: &Args, commit: Option<&str>) {
     let (version, architecture) = (env!("CARGO_PKG_VERSION"), std::env::consts::ARCH);
-    let facts =
-        json!({"version": version, "commit": commit, "featureLevel": FEATURE_LEVEL, "architecture": architecture});
+    let facts = json!({"version": version, "commit": commit, "featureLevel": FEATURE_LEVEL, "architecture": architecture});
     if !args.output.value(&facts) {
-        let origin = commit.map_or("built from a working tree".to_owned(), |commit| format!("commit {commit}"));
+        let origin = commit
+            .map_or("built from a working tree".to_owned(), |commit| format!("commit {commit}"));
         say!("trireme {version} ({origin}, {architecture}, feature level {FEATURE_LEVEL})");
     }
 }

@@ -57,12 +57,18 @@ pub(crate) async fn run(mut flags: Flags) -> Result<()> {
     let bind: IpAddr = flags.take("bind-address")?.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
     let listen = SocketAddr::new(bind, flags.take("secure-port")?.unwrap_or(6443));
     let own = if bind.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { bind };
-    let advertised = SocketAddr::new(flags.take("advertise-address")?.unwrap_or(own), listen.port());
+    let advertised =
+        SocketAddr::new(flags.take("advertise-address")?.unwrap_or(own), listen.port());
     let serving = ServingCertificate::from_flags(&mut flags)?;
-    let etcd_url = flags.take_list("etcd-servers").into_iter().next().context("--etcd-servers must be specified")?;
+    let etcd_url = flags
+        .take_list("etcd-servers")
+        .into_iter()
+        .next()
+        .context("--etcd-servers must be specified")?;
     let prefix: String = flags.take("etcd-prefix")?.unwrap_or_else(|| "registry".to_owned());
     let parser = master_flags::parser();
-    let master_flags::Translation { mut words, ignored } = master_flags::translate(flags, scope, &parser)?;
+    let master_flags::Translation { mut words, ignored } =
+        master_flags::translate(flags, scope, &parser)?;
     for flag in ignored {
         tracing::warn!(flag, "this flag of kube-apiserver has no effect in Trireme");
     }
@@ -73,7 +79,8 @@ pub(crate) async fn run(mut flags: Flags) -> Result<()> {
     {
         tracing::warn!(%error, "--unsafe-no-fsync has no effect: this system has no seccomp");
     }
-    let dir = store.data_dir.join(format!("trireme-{}", prefix.trim_matches('/').replace('/', "%")));
+    let dir =
+        store.data_dir.join(format!("trireme-{}", prefix.trim_matches('/').replace('/', "%")));
     let (data_dir, tls_dir) = (dir.join("data"), dir.join("tls"));
     let authority = credentials::write(&tls_dir, &serving, advertised.ip())?;
     let peer = peer_address(store.peer_port)?;
@@ -87,7 +94,9 @@ pub(crate) async fn run(mut flags: Flags) -> Result<()> {
         format!("--tls-dir={}", tls_dir.display()),
         "--scrub-every=0".to_owned(),
     ]);
-    let args = parser.try_get_matches_from(words).and_then(|matches| trireme_master::Args::from_arg_matches(&matches));
+    let args = parser
+        .try_get_matches_from(words)
+        .and_then(|matches| trireme_master::Args::from_arg_matches(&matches));
     let mut options = trireme_master::prepare(args.map_err(first_line)?).await?;
     options.applies_need_declared_fields = true;
 
@@ -96,11 +105,13 @@ pub(crate) async fn run(mut flags: Flags) -> Result<()> {
         return trireme_master::start(options, stop).await;
     }
     // The nodes cannot verify the host's serving certificate: its CA is in no file.
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("listening for the nodes")?;
+    let listener =
+        TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("listening for the nodes")?;
     let address = listener.local_addr()?;
     let nodes = nodes(address, &authority, &tls_dir, stop.clone())?;
     options.second_api_port = Some((listener, authority.issue(&Subject::api_server(&[]))?));
-    let (mut master, tls) = (trireme_master::start(options, stop), tls::anonymous_client(&authority.cert_pem)?);
+    let (mut master, tls) =
+        (trireme_master::start(options, stop), tls::anonymous_client(&authority.cert_pem)?);
     let ready = async {
         while !readiness::ready(address, &tls, PROBE_LIMIT).await {
             tokio::time::sleep(PROBE_EVERY).await;
@@ -122,7 +133,10 @@ fn first_line(error: clap::Error) -> anyhow::Error {
 /// An address for the store's peer port, to which nothing connects: the port that the host has reserved, or else a free one.
 fn peer_address(reserved: u16) -> Result<SocketAddr> {
     let bind = |port| std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port));
-    bind(reserved).or_else(|_| bind(0)).and_then(|listener| listener.local_addr()).context("finding a free port")
+    bind(reserved)
+        .or_else(|_| bind(0))
+        .and_then(|listener| listener.local_addr())
+        .context("finding a free port")
 }
 
 /// The simulated nodes. They are in `system:masters`, so they work whichever authorizers a suite chooses.
@@ -135,8 +149,10 @@ fn nodes(
     let identity = |number| {
         let name = format!("node-{number}");
         let stem = tls_dir.join(&name);
-        let pair =
-            authority.read_or_issue(&stem, &Subject::client(&format!("system:node:{name}"), "system:masters"))?;
+        let pair = authority.read_or_issue(
+            &stem,
+            &Subject::client(&format!("system:node:{name}"), "system:masters"),
+        )?;
         Ok(simulated::NodeIdentity { name, pair, stem })
     };
     Ok(simulated::Options {

@@ -23,7 +23,8 @@ pub struct Args {
 /// When the directory cannot be written, or has a program of one of these names that is no link.
 pub fn make_assets(args: &Args) -> Result<()> {
     fs::create_dir_all(&args.dir).with_context(|| format!("creating {}", args.dir.display()))?;
-    let (dir, binary) = (fs::canonicalize(&args.dir)?, std::env::current_exe().context("finding this binary")?);
+    let (dir, binary) =
+        (fs::canonicalize(&args.dir)?, std::env::current_exe().context("finding this binary")?);
     let links = [api_server::NAME, etcd::NAME].map(|name| dir.join(name));
     for link in &links {
         ensure!(
@@ -43,7 +44,11 @@ pub fn make_assets(args: &Args) -> Result<()> {
 
 /// Whether the directory of a program has this binary as `kube-apiserver`. Sizes are compared, because a copy counts too.
 pub(crate) fn has_api_server_beside(program: &Path) -> bool {
-    let path = if program.components().count() > 1 { Some(program.to_owned()) } else { on_path(etcd::NAME) };
+    let path = if program.components().count() > 1 {
+        Some(program.to_owned())
+    } else {
+        on_path(etcd::NAME)
+    };
     let size = |path: PathBuf| fs::metadata(path).ok().map(|file| file.len());
     let beside = path.and_then(|path| size(path.with_file_name(api_server::NAME)));
     beside.is_some() && beside == std::env::current_exe().ok().and_then(size)
@@ -58,6 +63,7 @@ fn replace_link(link: &Path, target: &Path) -> Result<()> {
 
 fn on_path(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
-    let found = std::env::split_paths(&path).map(|dir| dir.join(program)).find(|file| file.is_file())?;
+    let found =
+        std::env::split_paths(&path).map(|dir| dir.join(program)).find(|file| file.is_file())?;
     std::path::absolute(found).ok()
 }

@@ -21,18 +21,30 @@ pub(crate) enum ServingCertificate {
 
 impl ServingCertificate {
     pub(crate) fn from_flags(flags: &mut Flags) -> Result<Self> {
-        match (flags.take("tls-cert-file")?, flags.take("tls-private-key-file")?, flags.take("cert-dir")?) {
+        match (
+            flags.take("tls-cert-file")?,
+            flags.take("tls-private-key-file")?,
+            flags.take("cert-dir")?,
+        ) {
             (Some(cert), Some(key), _) => Ok(Self::Files(cert, key)),
             (None, None, Some(dir)) => Ok(Self::Directory(dir)),
-            _ => bail!("--cert-dir is required, or both --tls-cert-file and --tls-private-key-file"),
+            _ => {
+                bail!("--cert-dir is required, or both --tls-cert-file and --tls-private-key-file")
+            }
         }
     }
 
     fn load(&self, authority: &CertificateAuthority, address: IpAddr) -> Result<CertifiedKey> {
-        let read = |path: &Path| fs::read_to_string(path).with_context(|| format!("reading {}", path.display()));
+        let read = |path: &Path| {
+            fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))
+        };
         match self {
-            Self::Files(cert, key) => Ok(CertifiedKey { cert_pem: read(cert)?, key_pem: read(key)? }),
-            Self::Directory(dir) if dir.join("apiserver.crt").exists() => CertifiedKey::read(&dir.join("apiserver")),
+            Self::Files(cert, key) => {
+                Ok(CertifiedKey { cert_pem: read(cert)?, key_pem: read(key)? })
+            }
+            Self::Directory(dir) if dir.join("apiserver.crt").exists() => {
+                CertifiedKey::read(&dir.join("apiserver"))
+            }
             Self::Directory(dir) => {
                 let mut pair = authority.issue(&Subject::api_server(&[address.to_string()]))?;
                 // Hosts give this file to their clients as the CA.
@@ -45,7 +57,11 @@ impl ServingCertificate {
 }
 
 /// Fills the directory, and returns the cluster's own CA. What an earlier start made stays, but for the serving certificate.
-pub(crate) fn write(tls_dir: &Path, serving: &ServingCertificate, address: IpAddr) -> Result<CertificateAuthority> {
+pub(crate) fn write(
+    tls_dir: &Path,
+    serving: &ServingCertificate,
+    address: IpAddr,
+) -> Result<CertificateAuthority> {
     let files = CredentialFiles::in_folder(tls_dir);
     let authority = CertificateAuthority::open_or_generate(&files.ca, &tls_dir.join("ca.key"))?;
     serving.load(&authority, address)?.write(&files.api)?;

@@ -55,7 +55,9 @@ pub(crate) async fn run(mut flags: Flags) -> Result<()> {
     let mut stop = shutdown::on_signal()?;
     let peer = flags.take_list("listen-peer-urls").first().map(|url| address(url)).transpose();
     let settings = StoreSettings {
-        data_dir: std::path::absolute(flags.take("data-dir")?.unwrap_or_else(|| PathBuf::from("default.etcd")))?,
+        data_dir: std::path::absolute(
+            flags.take("data-dir")?.unwrap_or_else(|| PathBuf::from("default.etcd")),
+        )?,
         peer_port: peer.context("--listen-peer-urls")?.map_or(0, |(_, port)| port),
         no_fsync: flags.take_bool("unsafe-no-fsync")?.unwrap_or(false),
     };
@@ -68,7 +70,8 @@ pub(crate) async fn run(mut flags: Flags) -> Result<()> {
     ensure!(!urls.is_empty(), "--listen-client-urls is required");
     for url in urls {
         let (host, port) = address(&url).context("--listen-client-urls")?;
-        let listener = TcpListener::bind((host, port)).await.with_context(|| format!("listening on {url}"))?;
+        let listener =
+            TcpListener::bind((host, port)).await.with_context(|| format!("listening on {url}"))?;
         tokio::spawn(axum::serve(listener, router.clone()).into_future());
     }
     shutdown::requested(&mut stop).await;
@@ -78,23 +81,30 @@ pub(crate) async fn run(mut flags: Flags) -> Result<()> {
 /// Host and port of a URL.
 fn address(text: &str) -> Result<(String, u16)> {
     let url = Url::parse(text).ok().filter(|url| url.scheme() == "http");
-    let parts = url.and_then(|url| Some((url.host_str()?.trim_matches(['[', ']']).to_owned(), url.port()?)));
+    let parts = url
+        .and_then(|url| Some((url.host_str()?.trim_matches(['[', ']']).to_owned(), url.port()?)));
     parts.with_context(|| format!("{text:?}: expected http://HOST:PORT"))
 }
 
 /// Asks the `etcd` at a URL for its settings.
 pub(crate) async fn ask(url: &str) -> Result<StoreSettings> {
     address(url)?;
-    let (client, uri) = (HttpClient::plain(), format!("{}{SETTINGS_PATH}", url.trim_end_matches('/')));
+    let (client, uri) =
+        (HttpClient::plain(), format!("{}{SETTINGS_PATH}", url.trim_end_matches('/')));
     let deadline = tokio::time::Instant::now() + START_LIMIT;
     let limits = StallLimits { piece: START_LIMIT, answer: START_LIMIT };
     let response = loop {
         match client.send(http::Request::get(&uri).body(Default::default())?, limits).await {
-            Err(_) if tokio::time::Instant::now() < deadline => tokio::time::sleep(START_RETRY).await,
+            Err(_) if tokio::time::Instant::now() < deadline => {
+                tokio::time::sleep(START_RETRY).await
+            }
             answer => break answer?,
         }
     };
     let settings = serde_json::from_slice(&api_http::body(response).await?).ok();
-    settings
-        .with_context(|| format!("{url} is not the etcd of `trireme envtest`: Trireme keeps no data in another store"))
+    settings.with_context(|| {
+        format!(
+            "{url} is not the etcd of `trireme envtest`: Trireme keeps no data in another store"
+        )
+    })
 }

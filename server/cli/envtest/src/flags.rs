@@ -13,7 +13,9 @@ pub struct Flags(Vec<(String, String)>);
 impl Flags {
     /// Neither program takes other arguments, so a word without a dash is the value of the flag before it.
     pub fn parse(words: &[OsString]) -> Result<Self> {
-        let words = words.iter().map(|word| word.to_str().with_context(|| format!("{word:?} is not UTF-8")));
+        let words = words
+            .iter()
+            .map(|word| word.to_str().with_context(|| format!("{word:?} is not UTF-8")));
         let mut words = words.collect::<Result<Vec<_>>>()?.into_iter().peekable();
         let mut flags = Vec::new();
         while let Some(word) = words.next() {
@@ -21,11 +23,18 @@ impl Flags {
             match word {
                 // envtest's templates leave empty words.
                 "" => continue,
-                _ if flag.len() == word.len() || flag.is_empty() => bail!("unexpected argument {word:?}"),
+                _ if flag.len() == word.len() || flag.is_empty() => {
+                    bail!("unexpected argument {word:?}")
+                }
                 _ => {}
             }
             let (name, value) = flag.split_once('=').unwrap_or_else(|| {
-                (flag, words.next_if(|next| !next.is_empty() && !next.starts_with('-')).unwrap_or("true"))
+                (
+                    flag,
+                    words
+                        .next_if(|next| !next.is_empty() && !next.starts_with('-'))
+                        .unwrap_or("true"),
+                )
             });
             flags.push((name.replace('_', "-"), value.to_owned()));
         }
@@ -50,13 +59,23 @@ impl Flags {
     /// Removes a list, which may be given in several parts.
     pub fn take_list(&mut self, name: &str) -> Vec<String> {
         let values = self.take_all(name);
-        values.iter().flat_map(|value| value.split(',')).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+        values
+            .iter()
+            .flat_map(|value| value.split(','))
+            .filter(|item| !item.is_empty())
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Removes a flag with one value. The last one counts, and an empty one is none.
     pub fn take<T: FromStr<Err: Display>>(&mut self, name: &str) -> Result<Option<T>> {
-        let Some(value) = self.take_all(name).pop().filter(|value| !value.is_empty()) else { return Ok(None) };
-        value.parse().map(Some).map_err(|error| anyhow!("invalid argument {value:?} for \"--{name}\" flag: {error}"))
+        let Some(value) = self.take_all(name).pop().filter(|value| !value.is_empty()) else {
+            return Ok(None);
+        };
+        value
+            .parse()
+            .map(Some)
+            .map_err(|error| anyhow!("invalid argument {value:?} for \"--{name}\" flag: {error}"))
     }
 
     /// Removes a switch.
@@ -95,7 +114,12 @@ pub(crate) mod tests {
             ("-v 4 -v=5 --bind_address=::1", "v=4 v=5 bind-address=::1"),
             (" --a  --b=", "a=true b="),
         ] {
-            let found: Vec<_> = flags(line).unwrap().0.iter().map(|(name, value)| format!("{name}={value}")).collect();
+            let found: Vec<_> = flags(line)
+                .unwrap()
+                .0
+                .iter()
+                .map(|(name, value)| format!("{name}={value}"))
+                .collect();
             assert_eq!(found.join(" "), expected, "{line}");
         }
         assert_eq!(flags("--a=1 stray").unwrap_err().to_string(), "unexpected argument \"stray\"");
@@ -107,7 +131,13 @@ pub(crate) mod tests {
         assert_eq!(given.take_list("list"), ["a", "b", "c"]);
         assert_eq!(given.take("port").unwrap(), Some(2_u16));
         assert_eq!(given.take_bool("on").unwrap(), Some(true));
-        assert!(given.take::<u16>("bad").unwrap_err().to_string().starts_with("invalid argument \"x\" for \"--bad\""));
+        assert!(
+            given
+                .take::<u16>("bad")
+                .unwrap_err()
+                .to_string()
+                .starts_with("invalid argument \"x\" for \"--bad\"")
+        );
         assert_eq!(given.into_rest(), []);
     }
 }

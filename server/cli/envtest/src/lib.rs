@@ -29,7 +29,9 @@ pub fn program(line: &[OsString]) -> Option<LocalBoxFuture<'static, Result<()>>>
     let flags = || Flags::parse(words);
     match Path::new(name).file_name()?.to_str()? {
         api_server::NAME => Some(with_flags(flags(), api_server::run)),
-        etcd::NAME if assets::has_api_server_beside(Path::new(name)) => Some(with_flags(flags(), etcd::run)),
+        etcd::NAME if assets::has_api_server_beside(Path::new(name)) => {
+            Some(with_flags(flags(), etcd::run))
+        }
         _ => None,
     }
 }

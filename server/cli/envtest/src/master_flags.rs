@@ -11,7 +11,8 @@ use crate::flags::Flags;
 use crate::stock_flags;
 
 /// Flags of `trireme server` that a suite may add, though kube-apiserver lacks them.
-const EXTRAS: [&str; 5] = ["controllers", "scheduler", "scheduler-config", "cluster-cidr", "feature-defaults"];
+const EXTRAS: [&str; 5] =
+    ["controllers", "scheduler", "scheduler-config", "cluster-cidr", "feature-defaults"];
 
 /// kube-apiserver's defaults, where a master has others.
 const DEFAULTS: [(&str, &str); 3] = [
@@ -84,20 +85,32 @@ pub(crate) fn translate(mut flags: Flags, scope: Scope, parser: &Command) -> Res
         Scope::Cluster => ("*", "true", "local"),
     };
     result.words.push(format!("--cloud-provider={cloud}"));
-    let mode = (!flags.has("authorization-config")).then_some(("authorization-mode", "AlwaysAllow"));
-    for (name, value) in
-        DEFAULTS.into_iter().chain(mode).chain([("controllers", controllers), ("scheduler", scheduler)])
+    let mode =
+        (!flags.has("authorization-config")).then_some(("authorization-mode", "AlwaysAllow"));
+    for (name, value) in DEFAULTS
+        .into_iter()
+        .chain(mode)
+        .chain([("controllers", controllers), ("scheduler", scheduler)])
     {
         if !flags.has(name) {
             flags.push(name, value);
         }
     }
     for (name, value) in flags.into_rest() {
-        ensure!(stock_flags::exists(&name) || EXTRAS.contains(&name.as_str()), "unknown flag: --{name}");
-        match parser.get_arguments().find(|arg| arg.get_long() == Some(&name)).map(clap::Arg::get_action) {
+        ensure!(
+            stock_flags::exists(&name) || EXTRAS.contains(&name.as_str()),
+            "unknown flag: --{name}"
+        );
+        match parser
+            .get_arguments()
+            .find(|arg| arg.get_long() == Some(&name))
+            .map(clap::Arg::get_action)
+        {
             // In Go an empty value is the same as no flag.
             Some(_) if value.is_empty() && name != "controllers" => {}
-            Some(ArgAction::SetTrue) => result.words.extend((value == "true").then(|| format!("--{name}"))),
+            Some(ArgAction::SetTrue) => {
+                result.words.extend((value == "true").then(|| format!("--{name}")))
+            }
             Some(_) => result.words.push(format!("--{name}={value}")),
             None if stock_flags::lists(stock_flags::HARMLESS, &name) => {}
             None => result.ignored.push(name),
@@ -122,7 +135,12 @@ mod tests {
             ("", Scope::Gc, "--scheduler=false", "--controllers="),
             ("", Scope::Cluster, "--controllers=*", "--cloud-provider=external"),
             ("--controllers=job", Scope::Gc, "--controllers=job", "--controllers="),
-            ("", Scope::Api, "--disable-admission-plugins=NodeRestriction", "--enable-admission-plugins="),
+            (
+                "",
+                Scope::Api,
+                "--disable-admission-plugins=NodeRestriction",
+                "--enable-admission-plugins=",
+            ),
             (
                 "--enable-admission-plugins NodeRestriction",
                 Scope::Api,
@@ -141,8 +159,16 @@ mod tests {
             let words = translated(line, scope).unwrap().words;
             let has = |word: &str| words.iter().any(|found| found == word);
             assert!(has(present) && !has(absent), "{line}: {words:?}");
-            let required = ["--name=n", "--cluster-id=c", "--data-dir=d", "--tls-dir=t", "--member=1=n,a:1,a:2"];
-            parser().try_get_matches_from(words.iter().map(String::as_str).chain(required)).unwrap();
+            let required = [
+                "--name=n",
+                "--cluster-id=c",
+                "--data-dir=d",
+                "--tls-dir=t",
+                "--member=1=n,a:1,a:2",
+            ];
+            parser()
+                .try_get_matches_from(words.iter().map(String::as_str).chain(required))
+                .unwrap();
         }
     }
 

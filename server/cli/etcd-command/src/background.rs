@@ -31,9 +31,12 @@ pub(crate) async fn announce_ready(node: Arc<Node>) {
         return;
     }
     let is_settled = |member: &Member| {
-        member.id == node.id() && !member.etcd_url.is_empty() && (member.voter || member.kind != MemberKind::Master)
+        member.id == node.id()
+            && !member.etcd_url.is_empty()
+            && (member.voter || member.kind != MemberKind::Master)
     };
-    let _ = timeout(SETTLE_LIMIT, status.wait_for(|status| status.members.iter().any(is_settled))).await;
+    let _ = timeout(SETTLE_LIMIT, status.wait_for(|status| status.members.iter().any(is_settled)))
+        .await;
     node.levels().allow_once_known(Feature::EtcdUsers).await;
     // Bitnami's start script waits for this line of etcd's, which shows that the cluster still has this member.
     if status.borrow().members.len() > 1 {
@@ -43,7 +46,10 @@ pub(crate) async fn announce_ready(node: Arc<Node>) {
 }
 
 /// Sets etcd's files aside once all members have converted them.
-pub(crate) async fn close_to_etcd(mut status: watch::Receiver<StoreStatus>, data_dir: Arc<DataDir>) {
+pub(crate) async fn close_to_etcd(
+    mut status: watch::Receiver<StoreStatus>,
+    data_dir: Arc<DataDir>,
+) {
     if status.wait_for(|status| data_dir.may_close_to_etcd(&listed_members(status))).await.is_ok() {
         tokio::task::spawn_blocking(move || data_dir.close_to_etcd());
     }
@@ -56,7 +62,9 @@ pub(crate) async fn compact_by_revision(node: Arc<Node>, kept: u64) {
         let scalars = *node.snapshot().scalars();
         let revision = scalars.revision.saturating_sub(kept);
         if revision > scalars.compacted
-            && let Err(error) = node.propose(vec![Command::Compact { revision }], Instant::now() + COMPACT_EVERY).await
+            && let Err(error) = node
+                .propose(vec![Command::Compact { revision }], Instant::now() + COMPACT_EVERY)
+                .await
         {
             tracing::warn!(%error, "compaction failed");
         }
@@ -87,7 +95,10 @@ impl PeerMetrics {
                 let before = std::mem::take(&mut *failed);
                 for peer in cluster.members.iter().filter(|peer| peer.member.id != node.id()) {
                     let is_silent = peer.member.id != cluster.leader && peer.silent >= PROBE_EVERY;
-                    failed.insert(peer.member.id, before.get(&peer.member.id).unwrap_or(&0) + u64::from(is_silent));
+                    failed.insert(
+                        peer.member.id,
+                        before.get(&peer.member.id).unwrap_or(&0) + u64::from(is_silent),
+                    );
                 }
             }
             sleep(PROBE_EVERY).await;
@@ -100,7 +111,11 @@ impl PeerMetrics {
             "Bytes from peers.",
             self.traffic.received.load(Relaxed),
         );
-        page.counter("etcd_network_peer_sent_bytes_total", "Bytes to peers.", self.traffic.sent.load(Relaxed));
+        page.counter(
+            "etcd_network_peer_sent_bytes_total",
+            "Bytes to peers.",
+            self.traffic.sent.load(Relaxed),
+        );
         page.family(
             "etcd_network_peer_round_trip_time_seconds",
             "histogram",

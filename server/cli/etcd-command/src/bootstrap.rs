@@ -43,8 +43,14 @@ pub(crate) async fn find_cluster(
                     None => source.read(config)?,
                     Some(address) => {
                         let copy = async {
-                            let position = port.ask_report(&address).await?.into_position(plan.source.1)?;
-                            transfer::receive(port.ask(&address, ASK_DATA).await?, position, &config.data_dir).await
+                            let position =
+                                port.ask_report(&address).await?.into_position(plan.source.1)?;
+                            transfer::receive(
+                                port.ask(&address, ASK_DATA).await?,
+                                position,
+                                &config.data_dir,
+                            )
+                            .await
                         };
                         match copy.await {
                             Ok(data) => data,
@@ -57,13 +63,19 @@ pub(crate) async fn find_cluster(
                     }
                 };
                 let origin = source.origin(config);
-                data_dir.install_store(|path| store::create(path, config, data, &origin, &plan, keyring.clone()))?;
+                data_dir.install_store(|path| {
+                    store::create(path, config, data, &origin, &plan, keyring.clone())
+                })?;
             }
             Decision::Open(cluster) => {
                 data_dir.supersede()?;
-                return force_new_cluster(config, keyring).await.map(|forced| forced.unwrap_or(cluster));
+                return force_new_cluster(config, keyring)
+                    .await
+                    .map(|forced| forced.unwrap_or(cluster));
             }
-            Decision::Join(cluster) | Decision::Found(cluster) => return data_dir.supersede().map(|()| cluster),
+            Decision::Join(cluster) | Decision::Found(cluster) => {
+                return data_dir.supersede().map(|()| cluster);
+            }
         }
     }
 }
@@ -76,7 +88,11 @@ async fn next_step(config: &Config, data_dir: &DataDir, port: &PeerPort) -> Resu
     let mut incoming = stream::select_all(peers.iter().map(|address| {
         Box::pin(stream::unfold(Duration::ZERO, move |pause| async move {
             sleep(pause).await;
-            let answer = port.ask_report(address).await.map(Into::into).map_err(|error| format!("{error:#}"));
+            let answer = port
+                .ask_report(address)
+                .await
+                .map(Into::into)
+                .map_err(|error| format!("{error:#}"));
             Some(((address.clone(), answer), ASK_PAUSE))
         }))
     }));

@@ -60,7 +60,10 @@ pub(crate) async fn run(config: Result<Config>, warnings: &[String]) -> Result<(
             let path = config.data_dir.join(DATABASE);
             match File::open(&path).with_context(|| format!("no etcd data at {}", path.display())) {
                 Err(_) if config.store_dir().exists() && !path.exists() => {
-                    bail!("nothing is left to move in: {} has Trireme's store", config.data_dir.display());
+                    bail!(
+                        "nothing is left to move in: {} has Trireme's store",
+                        config.data_dir.display()
+                    );
                 }
                 Err(error) => report("data", Err(error)),
                 Ok(database) => {
@@ -72,7 +75,10 @@ pub(crate) async fn run(config: Result<Config>, warnings: &[String]) -> Result<(
             }
         }
     }
-    ensure!(problems == 0, "this member cannot move in yet: keep etcd running, fix each problem, and check again");
+    ensure!(
+        problems == 0,
+        "this member cannot move in yet: keep etcd running, fix each problem, and check again"
+    );
     say!("This member can move in. Check the others too.");
     Ok(())
 }
@@ -111,11 +117,14 @@ async fn members(config: &Config, database: &File) -> Result<String> {
     let is_restored = position.snapshot.is_some();
     ensure!(is_restored || !config.store_dir().exists(), "{}", Refusal::TwoHistories);
 
-    let describe = |member: &EtcdMember| format!("{} ({:x}) at {}", member.name, member.id, member.address);
+    let describe =
+        |member: &EtcdMember| format!("{} ({:x}) at {}", member.name, member.id, member.address);
     if !is_restored && !config.forces_new_cluster {
         let others = position.members.iter().filter(|member| member.id != position.member_id);
-        let probes = others.map(async |member| probe(config, &member.address, &describe(member)).await.err());
-        let failures: Vec<String> = join_all(probes).await.iter().flatten().map(|error| format!("{error:#}")).collect();
+        let probes = others
+            .map(async |member| probe(config, &member.address, &describe(member)).await.err());
+        let failures: Vec<String> =
+            join_all(probes).await.iter().flatten().map(|error| format!("{error:#}")).collect();
         ensure!(failures.is_empty(), "{}", failures.join("; "));
     }
     Ok(position.members.iter().map(describe).collect::<Vec<_>>().join(", "))
@@ -124,7 +133,8 @@ async fn members(config: &Config, database: &File) -> Result<String> {
 /// Connects to a peer, and verifies its certificate as this member would after the move.
 async fn probe(config: &Config, address: &str, peer: &str) -> Result<()> {
     let url = &config.cluster.peer_url;
-    let Ok(Ok(socket)) = timeout(CONNECT_LIMIT, peer_port::connect(address, url.is_unix)).await else {
+    let Ok(Ok(socket)) = timeout(CONNECT_LIMIT, peer_port::connect(address, url.is_unix)).await
+    else {
         bail!(
             "no answer from {peer}. Every member must take part: start it, or run `etcdctl member remove` if it is lost"
         );
@@ -156,12 +166,14 @@ fn log(config: &Config, database: &File) -> Result<String> {
         state.load_record(at, &users).ok().context("the users cannot be loaded")?;
     }
     let tail = source::read_wal(config, applied, applied)?.tail;
-    server_etcd::check_replay(&state.snapshot(), &tail).map_err(|error| anyhow!("{error}: write any key"))?;
+    server_etcd::check_replay(&state.snapshot(), &tail)
+        .map_err(|error| anyhow!("{error}: write any key"))?;
     Ok("it is complete, and can be replayed".to_owned())
 }
 
 fn disk(config: &Config, database: &File) -> Result<String> {
-    access(&config.data_dir, Access::WRITE_OK).context("this user cannot write to the data directory")?;
+    access(&config.data_dir, Access::WRITE_OK)
+        .context("this user cannot write to the data directory")?;
     // In a container, the store would be outside of the volume.
     ensure!(
         config.data_dir.metadata()?.dev() == config.data_dir.join("member/snap").metadata()?.dev(),
@@ -178,17 +190,22 @@ fn disk(config: &Config, database: &File) -> Result<String> {
 }
 
 fn memory(config: &Config, database: &File) -> Result<String> {
-    let available = trireme_master::etcd_member::memory_limit_bytes().context("/proc/meminfo cannot be read")?;
+    let available = trireme_master::etcd_member::memory_limit_bytes()
+        .context("/proc/meminfo cannot be read")?;
     let live = live_bytes(database)?;
     let budget = config.memory_budget_bytes.unwrap_or(default_budget(available));
     // The allocator adds up to a quarter.
     let needed = BASE_MEMORY_BYTES + live + live / 4;
-    let [live_mib, budget_mib, needed_mib, available_mib] = [live, budget, needed, available].map(mib);
+    let [live_mib, budget_mib, needed_mib, available_mib] =
+        [live, budget, needed, available].map(mib);
     let found = format!(
         "live keys take {live_mib} MiB of a budget of {budget_mib} MiB; the move needs about {needed_mib} MiB of {available_mib} MiB"
     );
     ensure!(needed <= available, "{found}: give the member more memory");
-    ensure!(live < budget, "{found}. New keys would be refused: give the member more memory, or raise --memory-budget");
+    ensure!(
+        live < budget,
+        "{found}. New keys would be refused: give the member more memory, or raise --memory-budget"
+    );
     Ok(found)
 }
 
@@ -206,7 +223,9 @@ fn live_bytes(database: &File) -> Result<u64> {
             revision = at.revision;
             let key = hasher.hash_one(&record.key);
             match record.payload {
-                Some(value) => sizes.insert(key, (record.key.len() + value.len()) as u64 + KEY_OVERHEAD_BYTES),
+                Some(value) => {
+                    sizes.insert(key, (record.key.len() + value.len()) as u64 + KEY_OVERHEAD_BYTES)
+                }
                 None => sizes.remove(&key),
             };
             Ok(())

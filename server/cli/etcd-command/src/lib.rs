@@ -62,7 +62,11 @@ pub fn run(args: Args, start_logging: fn(&str, bool)) -> LocalBoxFuture<'static,
             return Ok(());
         }
         if flags.has("version") {
-            say!("etcd Version: {}\nTrireme Version: {}", server_etcd::API_VERSION, env!("CARGO_PKG_VERSION"));
+            say!(
+                "etcd Version: {}\nTrireme Version: {}",
+                server_etcd::API_VERSION,
+                env!("CARGO_PKG_VERSION")
+            );
             return Ok(());
         }
         let only_checks = flags.take_bool("check")? == Some(true);
@@ -99,8 +103,10 @@ async fn serve(config: Arc<Config>) -> Result<()> {
     let ports = client_ports(&config)?;
     let data_dir = Arc::new(DataDir::open(config.clone())?);
     let peer_port = PeerPort::open(config.clone(), data_dir.clone())?;
-    let starting =
-        systemd::waiting_for_peers("waits for the other members", Box::pin(start(&config, &data_dir, &peer_port)));
+    let starting = systemd::waiting_for_peers(
+        "waits for the other members",
+        Box::pin(start(&config, &data_dir, &peer_port)),
+    );
     let node = tokio::select! {
         node = starting => node?,
         () = shutdown::requested(&mut stop) => return Ok(()),
@@ -114,16 +120,31 @@ async fn serve(config: Arc<Config>) -> Result<()> {
     }
     let cluster_id = founded_id(node.cluster_id());
     // Data that moved in must be able to move back to an older etcd.
-    let settings = Settings { cluster_id, versions_snapshots: cluster_id.is_some(), ..config.api.clone() };
-    trireme_master::etcd_member::serve(node, ports, settings, Box::new(move |page| peers.write(page)), stop).await
+    let settings =
+        Settings { cluster_id, versions_snapshots: cluster_id.is_some(), ..config.api.clone() };
+    trireme_master::etcd_member::serve(
+        node,
+        ports,
+        settings,
+        Box::new(move |page| peers.write(page)),
+        stop,
+    )
+    .await
 }
 
 fn client_ports(config: &Config) -> Result<Vec<EtcdPort>> {
-    let clients = if config.client_tls.verifies_clients { Audience::EveryoneByName } else { Audience::Everyone };
+    let clients = if config.client_tls.verifies_clients {
+        Audience::EveryoneByName
+    } else {
+        Audience::Everyone
+    };
     let mut ports = Vec::new();
-    for (urls, audience) in [(&config.listen_clients, clients), (&config.listen_metrics, Audience::Monitoring)] {
+    for (urls, audience) in
+        [(&config.listen_clients, clients), (&config.listen_metrics, Audience::Monitoring)]
+    {
         for url in urls {
-            let tls = url.is_tls.then(|| tls::reloading(&config.client_tls, tls::server)).transpose()?;
+            let tls =
+                url.is_tls.then(|| tls::reloading(&config.client_tls, tls::server)).transpose()?;
             ports.push(EtcdPort::new(url.bind()?, tls, audience));
         }
     }
@@ -137,7 +158,10 @@ async fn start(config: &Config, data_dir: &DataDir, peer_port: &PeerPort) -> Res
     peer_port.set_cluster(&cluster_id);
     config.cluster.save_peer_url(&config.data_dir);
     let is_founder = cluster_id == config.cluster.new_id();
-    let (_, tls) = watch::channel(PeerTls { external: Some(Arc::new(peer_port.clone())), ..PeerTls::default() });
+    let (_, tls) = watch::channel(PeerTls {
+        external: Some(Arc::new(peer_port.clone())),
+        ..PeerTls::default()
+    });
     let limits = Limits::default();
     let autopilot = Autopilot::default();
     let node = NodeConfig {

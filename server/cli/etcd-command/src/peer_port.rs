@@ -63,8 +63,10 @@ impl PeerPort {
     pub(crate) fn open(config: Arc<Config>, data_dir: Arc<DataDir>) -> Result<Self> {
         let mut listeners = Vec::new();
         for url in &config.listen_peers {
-            listeners
-                .push((url.bind()?, url.is_tls.then(|| tls::reloading(&config.peer_tls, tls::server)).transpose()?));
+            listeners.push((
+                url.bind()?,
+                url.is_tls.then(|| tls::reloading(&config.peer_tls, tls::server)).transpose()?,
+            ));
         }
         let port = Self(Arc::new(Shared {
             listeners,
@@ -81,7 +83,9 @@ impl PeerPort {
             early_task: OnceLock::new(),
             config,
         }));
-        port.0.early_task.get_or_init(|| tokio::spawn(port.clone().accept_all(Arc::new(drop))).abort_handle());
+        port.0
+            .early_task
+            .get_or_init(|| tokio::spawn(port.clone().accept_all(Arc::new(drop))).abort_handle());
         Ok(port)
     }
 
@@ -132,7 +136,8 @@ impl PeerPort {
     }
 
     async fn accept_all(self, admit: AdmitPeer) {
-        join_all(self.0.listeners.iter().map(|(socket, tls)| self.accept(socket, tls, &admit))).await;
+        join_all(self.0.listeners.iter().map(|(socket, tls)| self.accept(socket, tls, &admit)))
+            .await;
     }
 
     async fn accept(&self, socket: &Listener, tls: &ServerTls, admit: &AdmitPeer) {
@@ -142,15 +147,27 @@ impl PeerPort {
         };
         loop {
             let socket = listener.accept().await;
-            let served = self.clone().serve(socket, tls.as_ref().map(|latest| latest.borrow().clone()), admit.clone());
+            let served = self.clone().serve(
+                socket,
+                tls.as_ref().map(|latest| latest.borrow().clone()),
+                admit.clone(),
+            );
             tokio::spawn(async move {
-                served.await.map_err(|error| tracing::debug!("a peer's connection ended: {error:#}"))
+                served
+                    .await
+                    .map_err(|error| tracing::debug!("a peer's connection ended: {error:#}"))
             });
         }
     }
 
-    async fn serve(self, socket: Socket, tls: Option<Arc<ServerConfig>>, admit: AdmitPeer) -> Result<()> {
-        let mut stream = BufReader::new(timeout(HANDSHAKE_LIMIT, self.authenticate(socket, tls)).await??);
+    async fn serve(
+        self,
+        socket: Socket,
+        tls: Option<Arc<ServerConfig>>,
+        admit: AdmitPeer,
+    ) -> Result<()> {
+        let mut stream =
+            BufReader::new(timeout(HANDSHAKE_LIMIT, self.authenticate(socket, tls)).await??);
         if timeout(HANDSHAKE_LIMIT, stream.fill_buf()).await??.first() != ASK_REPORT.first() {
             admit(Box::new(stream));
             return Ok(());
@@ -160,14 +177,19 @@ impl PeerPort {
         if question == ASK_REPORT {
             stream.write_all(&serde_json::to_vec(&self.report()?)?).await?;
         } else if question == ASK_DATA
-            && let Some(source) = self.0.data_dir.source().filter(|source| !source.progress.is_set_aside)
+            && let Some(source) =
+                self.0.data_dir.source().filter(|source| !source.progress.is_set_aside)
         {
             transfer::send(source, self.0.config.clone(), &mut stream).await?;
         }
         Ok(stream.shutdown().await?)
     }
 
-    async fn authenticate(&self, socket: Socket, tls: Option<Arc<ServerConfig>>) -> Result<Box<dyn PeerIo>> {
+    async fn authenticate(
+        &self,
+        socket: Socket,
+        tls: Option<Arc<ServerConfig>>,
+    ) -> Result<Box<dyn PeerIo>> {
         let mut ip = None;
         if let Socket::Left(tcp) = &socket {
             raft_node::set_peer_socket_options(tcp)?;
@@ -175,18 +197,23 @@ impl PeerPort {
         }
         let socket = Counted(socket, self.traffic());
         let Some(tls) = tls else { return Ok(Box::new(socket)) };
-        let stream = TlsAcceptor::from(tls).accept(BufReader::with_capacity(READ_BYTES, socket)).await?;
+        let stream =
+            TlsAcceptor::from(tls).accept(BufReader::with_capacity(READ_BYTES, socket)).await?;
         if let (true, Some(ip), Some([certificate, ..])) =
             (self.0.config.verifies_peer_addresses, ip, stream.get_ref().1.peer_certificates())
         {
             let mut addresses = self.0.config.cluster.other_addresses();
             addresses.extend(self.status().members.into_iter().map(|member| member.peer_address));
-            if let Some(source) = self.0.data_dir.source().filter(|source| !source.progress.is_set_aside) {
+            if let Some(source) =
+                self.0.data_dir.source().filter(|source| !source.progress.is_set_aside)
+            {
                 addresses.extend(source.position.members.into_iter().map(|member| member.address));
             }
             let hosts = addresses.iter().map(|address| host(address).to_owned()).collect();
             if !tls::is_for_address(certificate, ip, hosts).await {
-                tracing::warn!("rejected connection: the peer's certificate does not name its address {ip}");
+                tracing::warn!(
+                    "rejected connection: the peer's certificate does not name its address {ip}"
+                );
                 bail!("rejected");
             }
         }
@@ -215,9 +242,14 @@ impl ExternalTransport for PeerPort {
         self.0.config.cluster.peer_url.is_unix
     }
 
-    fn secure(&self, stream: Box<dyn PeerIo>, address: &str) -> BoxFuture<'static, io::Result<Box<dyn PeerIo>>> {
+    fn secure(
+        &self,
+        stream: Box<dyn PeerIo>,
+        address: &str,
+    ) -> BoxFuture<'static, io::Result<Box<dyn PeerIo>>> {
         let stream = Counted(stream, self.traffic());
-        let tls = self.0.client_tls.as_ref().map(|latest| TlsConnector::from(latest.borrow().clone()));
+        let tls =
+            self.0.client_tls.as_ref().map(|latest| TlsConnector::from(latest.borrow().clone()));
         let name = ServerName::try_from(host(address).to_owned()).map_err(io::Error::other);
         Box::pin(async move {
             let secured: Box<dyn PeerIo> = match tls {

@@ -26,7 +26,11 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(crate) fn new(source: Option<Source>, cluster: Option<String>, status: &StoreStatus) -> Self {
+    pub(crate) fn new(
+        source: Option<Source>,
+        cluster: Option<String>,
+        status: &StoreStatus,
+    ) -> Self {
         let members = listed_members(status);
         let (etcd, progress) = source.map(|source| (source.position, source.progress)).unzip();
         Self {
@@ -50,7 +54,10 @@ impl Report {
 
 impl From<Report> for PeerState {
     fn from(report: Report) -> Self {
-        let listed = |address| ListedMember { unstarted_id: report.unstarted.get(&address).copied(), address };
+        let listed = |address| ListedMember {
+            unstarted_id: report.unstarted.get(&address).copied(),
+            address,
+        };
         Self {
             origin: report.etcd.map(|position| position.origin(&report.progress)),
             cluster: report.cluster,

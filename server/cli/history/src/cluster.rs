@@ -43,7 +43,8 @@ impl Query {
     /// As the query of a URL.
     pub fn text(&self) -> String {
         let Key { group, resource, namespace, name } = self.key.clone();
-        let [since, until] = [self.since, self.until].map(|moment| moment.map(|it| it.to_string()).unwrap_or_default());
+        let [since, until] = [self.since, self.until]
+            .map(|moment| moment.map(|it| it.to_string()).unwrap_or_default());
         let user = self.user.clone().unwrap_or_default();
         let all = [
             ("group", group),
@@ -94,8 +95,11 @@ impl Extent {
 fn is_called(resource: &Resource, word: &str) -> bool {
     let (word, group) = word.split_once('.').unwrap_or((word, ""));
     let about = &resource.about;
-    let mut names = [about.name(), about.singular_name(), about.kind()].into_iter().chain(about.short_names().iter());
-    names.any(|name| name.eq_ignore_ascii_case(word)) && (group.is_empty() || group == resource.key("", "").group)
+    let mut names = [about.name(), about.singular_name(), about.kind()]
+        .into_iter()
+        .chain(about.short_names().iter());
+    names.any(|name| name.eq_ignore_ascii_case(word))
+        && (group.is_empty() || group == resource.key("", "").group)
 }
 
 impl Cluster {
@@ -116,11 +120,18 @@ impl Cluster {
     }
 
     /// Calls `each` with the items of the history, the oldest first.
-    pub async fn read_history(&self, query: &Query, each: &mut (dyn FnMut(&Value) + Send)) -> Result<Extent, Error> {
+    pub async fn read_history(
+        &self,
+        query: &Query,
+        each: &mut (dyn FnMut(&Value) + Send),
+    ) -> Result<Extent, Error> {
         let mut next = String::new();
         loop {
             let page = match self
-                .get(&format!("{HISTORY}?objects=true&purged=true&limit={PAGE}&{}{next}", query.text()))
+                .get(&format!(
+                    "{HISTORY}?objects=true&purged=true&limit={PAGE}&{}{next}",
+                    query.text()
+                ))
                 .await
             {
                 Err(error) if error.code == 404 => {
@@ -146,7 +157,9 @@ impl Cluster {
     pub async fn changes(&self, query: &Query) -> Result<(Vec<Change>, Extent), Error> {
         let mut changes = Vec::new();
         let extent = self
-            .read_history(query, &mut |item| changes.extend(Some(Change::read(item)).filter(|it| !it.is_event())))
+            .read_history(query, &mut |item| {
+                changes.extend(Some(Change::read(item)).filter(|it| !it.is_event()))
+            })
             .await?;
         Ok((changes, extent))
     }
@@ -173,11 +186,13 @@ impl Cluster {
             };
             let list = APIResourceList::of(&list);
             for about in list.resources().iter().filter(|about| !about.name().contains('/')) {
-                let resource = Resource { api_versions: vec![list.group_version().to_owned()], about: about.clone() };
-                match resources
-                    .iter_mut()
-                    .find(|known| known.about.name() == about.name() && known.key("", "") == resource.key("", ""))
-                {
+                let resource = Resource {
+                    api_versions: vec![list.group_version().to_owned()],
+                    about: about.clone(),
+                };
+                match resources.iter_mut().find(|known| {
+                    known.about.name() == about.name() && known.key("", "") == resource.key("", "")
+                }) {
                     Some(known) => known.api_versions.extend(resource.api_versions),
                     None => resources.push(resource),
                 }
@@ -187,7 +202,12 @@ impl Cluster {
     }
 
     /// The keys of `TYPE`, `TYPE/NAME...` or `TYPE NAME...`, each with its resource if that is served.
-    pub async fn resolve(&self, root: &str, words: &[String], namespace: &str) -> Result<Vec<(Key, Option<Resource>)>> {
+    pub async fn resolve(
+        &self,
+        root: &str,
+        words: &[String],
+        namespace: &str,
+    ) -> Result<Vec<(Key, Option<Resource>)>> {
         const USAGE: &str = "name a type, or objects as TYPE/NAME... or TYPE NAME...";
         let named: Vec<(&str, &str)> = match words {
             [] => return Ok(Vec::new()),
@@ -195,10 +215,17 @@ impl Cluster {
             [kind, names @ ..] if !kind.contains('/') => {
                 names.iter().map(|name| (kind.as_str(), name.as_str())).collect()
             }
-            _ => words.iter().map(|word| word.split_once('/')).collect::<Option<_>>().context(USAGE)?,
+            _ => words
+                .iter()
+                .map(|word| word.split_once('/'))
+                .collect::<Option<_>>()
+                .context(USAGE)?,
         };
         // An empty name, as from an unset variable, must not stand for all objects of the type.
-        ensure!(words.iter().all(|word| !word.is_empty() && !word.ends_with('/')), "a name must not be empty");
+        ensure!(
+            words.iter().all(|word| !word.is_empty() && !word.ends_with('/')),
+            "a name must not be empty"
+        );
         let resources = self.discover(root).await?;
         let mut keys = Vec::new();
         for (kind, name) in named {
@@ -219,7 +246,11 @@ impl Cluster {
 }
 
 impl Api for Cluster {
-    fn send<'a>(&'a self, path: &'a str, request: Request<'a>) -> BoxFuture<'a, Result<Value, Error>> {
+    fn send<'a>(
+        &'a self,
+        path: &'a str,
+        request: Request<'a>,
+    ) -> BoxFuture<'a, Result<Value, Error>> {
         Box::pin(async move {
             let answer = match request {
                 Request::Get => self.client.get(path).await,
@@ -242,7 +273,12 @@ impl Api for Cluster {
     ) -> BoxFuture<'a, Result<Changes, Error>> {
         Box::pin(async move {
             let since = Moment::Revision(revision);
-            let query = Query { key: key.clone(), user: Some(user.to_owned()), since: Some(since), until: None };
+            let query = Query {
+                key: key.clone(),
+                user: Some(user.to_owned()),
+                since: Some(since),
+                until: None,
+            };
             let (changes, extent) = self.changes(&query).await?;
             if extent.begins_after(since) {
                 return Err(Error {

@@ -36,8 +36,10 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
         // A signal must not leave a temporary copy behind.
         let mut stop = shutdown::on_signal()?;
-        let temporary =
-            tempfile::Builder::new().prefix("trireme-fork-").tempdir().context("creating a directory for the copy")?;
+        let temporary = tempfile::Builder::new()
+            .prefix("trireme-fork-")
+            .tempdir()
+            .context("creating a directory for the copy")?;
         let dir = std::path::absolute(args.dir.as_deref().unwrap_or(temporary.path()))?;
         let copy = tokio::select! {
             copy = Box::pin(start(&args, &dir)) => copy.map_err(|error| escaped(&error))?,
@@ -53,11 +55,17 @@ async fn start(args: &Args, dir: &Path) -> Result<Rehearsal> {
     let port = args.port.unwrap_or(0);
     let Some(moment) = args.at else { return Rehearsal::resume(dir, port).await };
     let current = args.access.current()?;
-    let server = format!("https://{}{}", args.access.options_of(&current)?.endpoints[0], moment.root());
+    let server =
+        format!("https://{}{}", args.access.options_of(&current)?.endpoints[0], moment.root());
     // Only its owner may read this file.
     let mut past = tempfile::NamedTempFile::new()?;
     write!(past, "{}", current.with_server(&server)?)?;
-    let source = Source::Kubeconfig { file: past.path().to_owned(), context: None, server: None, revision: None };
+    let source = Source::Kubeconfig {
+        file: past.path().to_owned(),
+        context: None,
+        server: None,
+        revision: None,
+    };
     let options = Options { secrets: args.with_secrets, ..Options::new(source) };
     let (report, copy) = trireme_import::rehearse(&options, dir, port).await?;
     let secrets = if args.with_secrets { "with" } else { "without" };

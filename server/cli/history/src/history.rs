@@ -90,8 +90,13 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
 }
 
 async fn dispatch(args: &Args) -> Result<()> {
-    let cluster = Cluster::connect(&args.access, concat!("trireme-history/", env!("CARGO_PKG_VERSION")))?;
-    let namespace = if args.all_namespaces { "" } else { args.namespace.as_ref().unwrap_or(&cluster.namespace) };
+    let cluster =
+        Cluster::connect(&args.access, concat!("trireme-history/", env!("CARGO_PKG_VERSION")))?;
+    let namespace = if args.all_namespaces {
+        ""
+    } else {
+        args.namespace.as_ref().unwrap_or(&cluster.namespace)
+    };
     if let Some(Command::Purge { what, yes }) = &args.command {
         let is_narrowed = args.since.or(args.until).is_some()
             || args.user.is_some()
@@ -109,11 +114,14 @@ async fn dispatch(args: &Args) -> Result<()> {
     let (key, resource) = named.pop().unwrap_or((Key::core("", namespace, ""), None));
     if args.at.is_none() {
         if key.resource.is_empty() && lacks_history_verb(&cluster, namespace).await {
-            eprintln!("note: changes are shown only for resources on which a role gives you the verb \"history\"");
+            eprintln!(
+                "note: changes are shown only for resources on which a role gives you the verb \"history\""
+            );
         }
         return show_changes(&cluster, args, key).await;
     }
-    let resource = resource.with_context(|| format!("the cluster had no resource type {} then", key.kind()))?;
+    let resource = resource
+        .with_context(|| format!("the cluster had no resource type {} then", key.kind()))?;
     show_past(&cluster, args, &key, &format!("{root}{}", resource.path(namespace, &key.name))).await
 }
 
@@ -122,7 +130,10 @@ async fn lacks_history_verb(cluster: &Cluster, namespace: &str) -> bool {
     let review = typed!(SelfSubjectAccessReview {
         spec: { resource_attributes: { namespace, verb: "history", group: "*", resource: "*" } },
     });
-    let answer = cluster.client.create("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review.json()).await;
+    let answer = cluster
+        .client
+        .create("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review.json())
+        .await;
     answer.is_ok_and(|answer| SelfSubjectAccessReview::of(&answer).status().allowed() != Some(true))
 }
 
@@ -136,7 +147,11 @@ async fn show_past(cluster: &Cluster, args: &Args, key: &Key, path: &str) -> Res
             let namespace = if args.all_namespaces { item.namespace() } else { "" };
             print(&format!(
                 "{:#}",
-                Key { namespace: namespace.to_owned(), name: item.name().to_owned(), ..key.clone() }
+                Key {
+                    namespace: namespace.to_owned(),
+                    name: item.name().to_owned(),
+                    ..key.clone()
+                }
             ));
         }
     } else {
@@ -155,7 +170,9 @@ struct Entry {
 
 async fn show_changes(cluster: &Cluster, args: &Args, key: Key) -> Result<()> {
     let recent = Timestamp::from_microsecond(now_us())?.checked_sub(RECENT)?;
-    let since = args.since.or((key.name.is_empty() && args.until.is_none()).then_some(Moment::Time(recent)));
+    let since = args
+        .since
+        .or((key.name.is_empty() && args.until.is_none()).then_some(Moment::Time(recent)));
     let query = Query { key, user: args.user.clone(), since, until: args.until };
     if args.output != Output::Table {
         let mut items = Vec::new();
@@ -170,22 +187,35 @@ async fn show_changes(cluster: &Cluster, args: &Args, key: Key) -> Result<()> {
         change if !is_shown(&change, args) => purged += usize::from(change.is_purge),
         change if change.is_event() => {
             let entry = event_entry(&change.object, args);
-            events.extend(entry.map(|(key, entry)| (key, Entry { time_us: change.time_us, ..entry })));
+            events.extend(
+                entry.map(|(key, entry)| (key, Entry { time_us: change.time_us, ..entry })),
+            );
         }
         change => entries.extend(change_entry(&change, args)),
     };
     let extent = cluster.read_history(&query, &mut take).await?;
-    if query.key.resource.is_empty() && query.user.is_none() && args.selector.is_none() && !args.no_controllers {
+    if query.key.resource.is_empty()
+        && query.user.is_none()
+        && args.selector.is_none()
+        && !args.no_controllers
+    {
         // The history may leave Events out, and the user may not be allowed to list them.
-        let live =
-            cluster.client.get(&Key::core("events", &query.key.namespace, "").path("v1")).await.unwrap_or_default();
+        let live = cluster
+            .client
+            .get(&Key::core("events", &query.key.namespace, "").path("v1"))
+            .await
+            .unwrap_or_default();
         let bound = |moment: Option<Moment>, entry: Option<&Entry>| match moment? {
             Moment::Time(time) => Some(time.as_microsecond()),
             Moment::Revision(_) => Some(entry.map_or(i64::MAX, |entry| entry.time_us)),
         };
-        let span =
-            bound(query.since, entries.first()).unwrap_or(0)..=bound(query.until, entries.last()).unwrap_or(i64::MAX);
-        let live = live["items"].as_array().into_iter().flatten().filter_map(|event| event_entry(event, args));
+        let span = bound(query.since, entries.first()).unwrap_or(0)
+            ..=bound(query.until, entries.last()).unwrap_or(i64::MAX);
+        let live = live["items"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|event| event_entry(event, args));
         for (key, entry) in live.filter(|(_, entry)| span.contains(&entry.time_us)) {
             events.entry(key).or_insert(entry);
         }
@@ -220,7 +250,8 @@ fn is_shown(change: &Change, args: &Args) -> bool {
     let selects = |selector: &Selector| {
         versions.iter().any(|it| !it.is_null() && selector.matches_json(meta(it).labels().json()))
     };
-    let is_hidden = change.is_purge || args.no_controllers && (change.is_by_system() || change.is_event());
+    let is_hidden =
+        change.is_purge || args.no_controllers && (change.is_by_system() || change.is_event());
     !is_hidden && args.selector.as_ref().is_none_or(selects)
 }
 
@@ -252,7 +283,11 @@ fn event_entry(event: &Value, args: &Args) -> Option<((String, i64), Entry)> {
     // Most Events have whole seconds. They come after the changes of their second, which have caused them.
     let time_us = if time_us % 1_000_000 == 0 { time_us.saturating_add(999_999) } else { time_us };
     let about = event.involved_object();
-    let place = if args.all_namespaces { format!(" in {}", event.metadata().namespace()) } else { String::new() };
+    let place = if args.all_namespaces {
+        format!(" in {}", event.metadata().namespace())
+    } else {
+        String::new()
+    };
     let severity = event.text(Event::TYPE).unwrap_or("Normal");
     let text = format!(
         "  {severity} {} {}/{}{place}: {}",

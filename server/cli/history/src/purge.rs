@@ -19,7 +19,12 @@ struct Trace {
     exists: bool,
 }
 
-pub async fn run(cluster: &Cluster, words: &[String], namespace: &str, is_agreed: bool) -> Result<()> {
+pub async fn run(
+    cluster: &Cluster,
+    words: &[String],
+    namespace: &str,
+    is_agreed: bool,
+) -> Result<()> {
     let mut found = Vec::new();
     for (key, resource) in cluster.resolve("", words, namespace).await? {
         ensure!(!key.name.is_empty(), "name an object: {}/NAME", key.kind());
@@ -27,14 +32,20 @@ pub async fn run(cluster: &Cluster, words: &[String], namespace: &str, is_agreed
     }
     if !is_agreed {
         found.iter().for_each(|(key, _)| print(&format!("  {key:#}")));
-        confirm(&format!("Permanently remove the past of these {} objects at {}?", found.len(), cluster.address))?;
+        confirm(&format!(
+            "Permanently remove the past of these {} objects at {}?",
+            found.len(),
+            cluster.address
+        ))?;
     }
     let mut total = 0;
     // Dependents first: a repeated purge finds them through their owners.
     for (key, trace) in found.into_iter().rev() {
         let path = format!("{HISTORY}?{}", Query { key: key.clone(), ..Query::default() }.text());
-        let answer =
-            cluster.send(&path, Request::Delete(&json!({}))).await.with_context(|| format!("purging {key:#}"))?;
+        let answer = cluster
+            .send(&path, Request::Delete(&json!({})))
+            .await
+            .with_context(|| format!("purging {key:#}"))?;
         let count = answer["purged"].as_u64().unwrap_or(0);
         let rest = if trace.exists { "; the live object keeps its values" } else { "" };
         print(&match count {
@@ -49,7 +60,11 @@ pub async fn run(cluster: &Cluster, words: &[String], namespace: &str, is_agreed
 }
 
 /// An object, followed by its contents and its dependents of any degree.
-async fn with_copies(cluster: &Cluster, root: Key, kind: Option<&str>) -> Result<Vec<(Key, Trace)>> {
+async fn with_copies(
+    cluster: &Cluster,
+    root: Key,
+    kind: Option<&str>,
+) -> Result<Vec<(Key, Trace)>> {
     let mut traces: BTreeMap<Key, Trace> = BTreeMap::new();
     let mut take = |item: &Value| {
         let change = Change::read(item);
@@ -60,21 +75,28 @@ async fn with_copies(cluster: &Cluster, root: Key, kind: Option<&str>) -> Result
         trace.exists = !change.object.is_null();
         for version in [&change.previous, &change.object] {
             let owners = meta(version).owner_references().iter();
-            trace.owners.extend(owners.map(|owner| (owner.kind().to_owned(), owner.name().to_owned())));
+            trace
+                .owners
+                .extend(owners.map(|owner| (owner.kind().to_owned(), owner.name().to_owned())));
             if let Some(kind) = version["kind"].as_str() {
                 kind.clone_into(&mut trace.kind);
             }
         }
     };
-    cluster.read_history(&Query { key: Key::core("", root.home(), ""), ..Query::default() }, &mut take).await?;
-    let trace = traces.remove(&root).unwrap_or(Trace { kind: kind.unwrap_or_default().to_owned(), ..Trace::default() });
+    cluster
+        .read_history(&Query { key: Key::core("", root.home(), ""), ..Query::default() }, &mut take)
+        .await?;
+    let trace = traces
+        .remove(&root)
+        .unwrap_or(Trace { kind: kind.unwrap_or_default().to_owned(), ..Trace::default() });
     let mut found = vec![(root, trace)];
     let mut next = 0;
     while let Some((owner, trace)) = found.get(next) {
         let reference = (trace.kind.clone(), owner.name.clone());
         let is_copy = |key: &Key, trace: &mut Trace| {
             owner.contains(key)
-                || trace.owners.contains(&reference) && ["", &key.namespace].contains(&&*owner.namespace)
+                || trace.owners.contains(&reference)
+                    && ["", &key.namespace].contains(&&*owner.namespace)
         };
         let copies: Vec<_> = traces.extract_if(.., is_copy).collect();
         found.extend(copies);

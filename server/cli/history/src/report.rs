@@ -20,7 +20,10 @@ pub fn print_plan(plan: &Plan, is_full: bool) {
     let mut counts: BTreeMap<_, usize> = BTreeMap::new();
     for step in &plan.steps {
         *counts.entry((step.action, step.key.kind())).or_default() += 1;
-        if is_full || !is_long || matches!(step.action, Action::Delete | Action::Release | Action::Bind) {
+        if is_full
+            || !is_long
+            || matches!(step.action, Action::Delete | Action::Release | Action::Bind)
+        {
             print(&format!("  {:<7} {:#}", step.action.words()[0], step.key));
             print_diff(&step.details);
         }

@@ -32,12 +32,19 @@ pub fn escaped(error: &anyhow::Error) -> anyhow::Error {
 
 /// A time in the form that `--at` takes.
 pub fn local_time(us: i64, zone: &TimeZone) -> String {
-    Timestamp::from_microsecond(us).unwrap_or_default().to_zoned(zone.clone()).strftime("%Y-%m-%d %H:%M:%S").to_string()
+    Timestamp::from_microsecond(us)
+        .unwrap_or_default()
+        .to_zoned(zone.clone())
+        .strftime("%Y-%m-%d %H:%M:%S")
+        .to_string()
 }
 
 /// Fails unless the user agrees.
 pub fn confirm(question: &str) -> Result<()> {
-    ensure!(stdin().is_terminal(), "nothing was changed: there is no terminal to ask, and no --yes");
+    ensure!(
+        stdin().is_terminal(),
+        "nothing was changed: there is no terminal to ask, and no --yes"
+    );
     write!(stdout(), "{} [y/N] ", printable(question))?;
     stdout().flush()?;
     let mut answer = String::new();

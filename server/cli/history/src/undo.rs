@@ -30,7 +30,9 @@ const RECENT_US: i64 = 3_600_000_000;
 
 /// `trireme undo`
 #[derive(Debug, clap::Args)]
-#[command(after_help = "The exit status is 0 only if the result was verified. Repeat an undo to finish it.")]
+#[command(
+    after_help = "The exit status is 0 only if the result was verified. Repeat an undo to finish it."
+)]
 #[command(group = clap::ArgGroup::new("choice").args(["what", "revision", "user", "to"]).multiple(true).required(true))]
 pub struct Args {
     #[command(flatten)]
@@ -82,13 +84,17 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
 }
 
 async fn undo(args: &Args) -> Result<()> {
-    let cluster = Cluster::connect(&args.access, concat!("trireme-undo/", env!("CARGO_PKG_VERSION")))?;
+    let cluster =
+        Cluster::connect(&args.access, concat!("trireme-undo/", env!("CARGO_PKG_VERSION")))?;
     let mut excluded = Vec::new();
     for word in args.exclude.chunks(1) {
         excluded.extend(cluster.resolve("", word, "").await?.into_iter().map(|(key, _)| key));
     }
-    let (mut purges, changes): (Vec<_>, Vec<_>) = choose(&cluster, args).await?.into_iter().partition(|it| it.is_purge);
-    purges.retain(|purge| !purge.key.is("pods") && !excluded.iter().any(|key| key.covers(&purge.key)));
+    let (mut purges, changes): (Vec<_>, Vec<_>) =
+        choose(&cluster, args).await?.into_iter().partition(|it| it.is_purge);
+    purges.retain(|purge| {
+        !purge.key.is("pods") && !excluded.iter().any(|key| key.covers(&purge.key))
+    });
     check_number(args, &changes)?;
     let again = announce(args, &changes);
     if args.to.is_some() || changes.iter().any(Change::is_deletion) {
@@ -132,7 +138,8 @@ async fn undo(args: &Args) -> Result<()> {
 
 /// Refuses `10` for `10m` and `1405` for `14:05`. As revisions they would undo far too much.
 fn check_number(args: &Args, changes: &[Change]) -> Result<()> {
-    let (Some(Moment::Revision(number)), Some(first)) = (args.to.or(args.since), changes.first()) else {
+    let (Some(Moment::Revision(number)), Some(first)) = (args.to.or(args.since), changes.first())
+    else {
         return Ok(());
     };
     let exact = first.revision - u64::from(args.to.is_some());
@@ -148,27 +155,39 @@ fn check_number(args: &Args, changes: &[Change]) -> Result<()> {
 
 /// A moment cannot be reached without the purged changes. For a user's undo they may be anybody's.
 fn check_purges(args: &Args, purges: Vec<Change>) -> Result<()> {
-    let notes: Vec<Note> = purges.into_iter().map(|it| (it.key, "its history is purged".to_owned())).collect();
+    let notes: Vec<Note> =
+        purges.into_iter().map(|it| (it.key, "its history is purged".to_owned())).collect();
     print_notes("Warning: changes of these objects cannot be undone:", &notes);
-    ensure!(notes.is_empty() || args.to.is_none(), "nothing was changed; leave those objects out with --exclude");
+    ensure!(
+        notes.is_empty() || args.to.is_none(),
+        "nothing was changed; leave those objects out with --exclude"
+    );
     Ok(())
 }
 
 /// Names the resources of `--history-exclude`, whose objects may have gone with a namespace or an owner.
 async fn warn_of_excluded(cluster: &Cluster) -> Result<()> {
     let page = cluster.get("/trireme/v1/history?until=0").await?;
-    let mut names: Vec<&str> = page["excluded"].as_array().into_iter().flatten().filter_map(|it| it.as_str()).collect();
+    let mut names: Vec<&str> =
+        page["excluded"].as_array().into_iter().flatten().filter_map(|it| it.as_str()).collect();
     // No undo restores these.
-    names.retain(|name| !["events", "events.events.k8s.io", "leases.coordination.k8s.io"].contains(name));
+    names.retain(|name| {
+        !["events", "events.events.k8s.io", "leases.coordination.k8s.io"].contains(name)
+    });
     if !names.is_empty() {
-        print(&format!("Warning: no history is kept of {}, so none of them is restored.", names.join(", ")));
+        print(&format!(
+            "Warning: no history is kept of {}, so none of them is restored.",
+            names.join(", ")
+        ));
     }
     Ok(())
 }
 
 /// Prints what is undone. Returns advice that chooses the same again: `10m` is another moment each time.
 fn announce(args: &Args, changes: &[Change]) -> String {
-    let (Some(first), Some(last)) = (changes.first(), changes.last()) else { return "repeat the command".to_owned() };
+    let (Some(first), Some(last)) = (changes.first(), changes.last()) else {
+        return "repeat the command".to_owned();
+    };
     let zone = local_zone();
     let span = format!("since {} (revision {})", local_time(first.time_us, &zone), first.revision);
     let flags = if args.to.is_some() {
@@ -185,25 +204,39 @@ fn announce(args: &Args, changes: &[Change]) -> String {
                 local_time(*time_us, &zone)
             ));
         }
-        changes.iter().map(|change| format!("--revision {}", change.revision)).collect::<Vec<_>>().join(" ")
+        changes
+            .iter()
+            .map(|change| format!("--revision {}", change.revision))
+            .collect::<Vec<_>>()
+            .join(" ")
     };
     format!("to do the rest, repeat the command with {flags}")
 }
 
 async fn caller(cluster: &Cluster) -> Result<String> {
     let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
-    match cluster.send("/apis/authentication.k8s.io/v1/selfsubjectreviews", Request::Create(&review)).await {
+    match cluster
+        .send("/apis/authentication.k8s.io/v1/selfsubjectreviews", Request::Create(&review))
+        .await
+    {
         // The accident may be a webhook that refuses everything, or the loss of the role that allows this.
         Err(error) if error.code != 0 => Ok(String::new()),
-        answer => Ok(answer?["status"]["userInfo"]["username"].as_str().unwrap_or_default().to_owned()),
+        answer => {
+            Ok(answer?["status"]["userInfo"]["username"].as_str().unwrap_or_default().to_owned())
+        }
     }
 }
 
 /// The changes to undo, oldest first, and the purges that may hide others.
 async fn choose(cluster: &Cluster, args: &Args) -> Result<Vec<Change>> {
-    let mut named = cluster.resolve("", &args.what, args.namespace.as_ref().unwrap_or(&cluster.namespace)).await?;
+    let mut named = cluster
+        .resolve("", &args.what, args.namespace.as_ref().unwrap_or(&cluster.namespace))
+        .await?;
     if named.is_empty() {
-        ensure!(args.to.is_none() || args.namespace.is_some(), "--to needs objects, or a namespace (-n)");
+        ensure!(
+            args.to.is_none() || args.namespace.is_some(),
+            "--to needs objects, or a namespace (-n)"
+        );
         named.push((Key::core("", args.namespace.as_deref().unwrap_or_default(), ""), None));
     }
     let mut changes = Vec::new();
@@ -217,7 +250,9 @@ async fn choose(cluster: &Cluster, args: &Args) -> Result<Vec<Change>> {
         }
     }
     for revision in &args.revision {
-        changes.push(at_revision(cluster, named.iter().map(|(key, _)| key).collect(), *revision).await?);
+        changes.push(
+            at_revision(cluster, named.iter().map(|(key, _)| key).collect(), *revision).await?,
+        );
     }
     changes.sort_by_key(|change| change.revision);
     changes.dedup_by_key(|change| change.revision);
@@ -227,9 +262,14 @@ async fn choose(cluster: &Cluster, args: &Args) -> Result<Vec<Change>> {
 async fn at_revision(cluster: &Cluster, keys: Vec<&Key>, revision: u64) -> Result<Change> {
     let moment = Moment::Revision(revision);
     for key in keys {
-        let query = Query { key: key.clone(), user: None, since: Some(moment), until: Some(moment) };
+        let query =
+            Query { key: key.clone(), user: None, since: Some(moment), until: Some(moment) };
         let (mut changes, extent) = cluster.changes(&query).await?;
-        ensure!(!extent.begins_after(moment), "revision {revision} is too old: the {}", extent.beginning());
+        ensure!(
+            !extent.begins_after(moment),
+            "revision {revision} is too old: the {}",
+            extent.beginning()
+        );
         let Some(change) = changes.pop().filter(|change| !change.is_purge) else { continue };
         ensure!(
             !change.is_noise() && !is_terminating(&change.previous),
@@ -243,7 +283,8 @@ async fn at_revision(cluster: &Cluster, keys: Vec<&Key>, revision: u64) -> Resul
 
 async fn last_of(cluster: &Cluster, key: &Key, resource: Option<&Resource>) -> Result<Change> {
     ensure!(!key.name.is_empty(), "name an object: {}/NAME", key.kind());
-    let (mut changes, extent) = cluster.changes(&Query { key: key.clone(), ..Query::default() }).await?;
+    let (mut changes, extent) =
+        cluster.changes(&Query { key: key.clone(), ..Query::default() }).await?;
     let is_purged = changes.iter().any(|change| change.is_purge);
     changes.retain(|change| !change.is_purge);
     let Some(last) = last_change(&changes) else {
@@ -286,8 +327,14 @@ async fn last_of(cluster: &Cluster, key: &Key, resource: Option<&Resource>) -> R
 }
 
 /// Tells a typing error from an object that has not changed.
-async fn check_exists(cluster: &Cluster, key: &Key, resource: Option<&Resource>, extent: &Extent) -> Result<()> {
-    let path = resource.map_or_else(|| key.path("v1"), |resource| resource.path(&key.namespace, &key.name));
+async fn check_exists(
+    cluster: &Cluster,
+    key: &Key,
+    resource: Option<&Resource>,
+    extent: &Extent,
+) -> Result<()> {
+    let path = resource
+        .map_or_else(|| key.path("v1"), |resource| resource.path(&key.namespace, &key.name));
     let is_missing = cluster.get(&path).await.is_err_and(|error| error.code == 404);
     ensure!(
         !is_missing,
@@ -298,19 +345,31 @@ async fn check_exists(cluster: &Cluster, key: &Key, resource: Option<&Resource>,
 }
 
 async fn of_user(cluster: &Cluster, key: &Key, args: &Args) -> Result<Vec<Change>> {
-    let query = Query { key: key.clone(), user: args.user.clone(), since: args.since, until: args.until };
+    let query =
+        Query { key: key.clone(), user: args.user.clone(), since: args.since, until: args.until };
     let (mut changes, extent) = cluster.changes(&query).await?;
-    let advice = format!("the {}; --since {} undoes all that it has", extent.beginning(), extent.oldest_revision + 1);
+    let advice = format!(
+        "the {}; --since {} undoes all that it has",
+        extent.beginning(),
+        extent.oldest_revision + 1
+    );
     match args.since.filter(|since| extent.begins_after(*since)) {
-        Some(Moment::Revision(number)) => bail!("--since {number} is a revision (minutes are {number}m), but {advice}"),
+        Some(Moment::Revision(number)) => {
+            bail!("--since {number} is a revision (minutes are {number}m), but {advice}")
+        }
         Some(Moment::Time(_)) => {
             // Nothing is missing if the cluster, or the namespace, is no older than the history.
             let name = if key.home().is_empty() { "kube-system" } else { key.home() };
             let mut is_whole = false;
             for name in ["kube-system", name] {
-                let namespace = cluster.get(&Key::core(NAMESPACES, "", name).path("v1")).await.unwrap_or_default();
-                is_whole |=
-                    meta(&namespace).creation_timestamp().us().is_some_and(|us| us + STARTUP_US > extent.oldest_us());
+                let namespace = cluster
+                    .get(&Key::core(NAMESPACES, "", name).path("v1"))
+                    .await
+                    .unwrap_or_default();
+                is_whole |= meta(&namespace)
+                    .creation_timestamp()
+                    .us()
+                    .is_some_and(|us| us + STARTUP_US > extent.oldest_us());
             }
             ensure!(is_whole, "--since is too early: {advice}");
             print(&format!("Warning: the {}; nothing earlier is undone.", extent.beginning()));
@@ -318,7 +377,8 @@ async fn of_user(cluster: &Cluster, key: &Key, args: &Args) -> Result<Vec<Change
         None => {}
     }
     changes.retain(|change| {
-        change.is_purge || !change.is_noise() && !change.is_by_undo() && !is_terminating(&change.previous)
+        change.is_purge
+            || !change.is_noise() && !change.is_by_undo() && !is_terminating(&change.previous)
     });
     let user = quoted(args.user.as_deref().unwrap_or_default());
     ensure!(
@@ -329,18 +389,32 @@ async fn of_user(cluster: &Cluster, key: &Key, args: &Args) -> Result<Vec<Change
 }
 
 /// What people have changed after a moment, and what anybody has deleted.
-async fn after(cluster: &Cluster, key: &Key, resource: Option<&Resource>, moment: Moment) -> Result<Vec<Change>> {
-    let root = if key.resource.is_empty() { Key::core(NAMESPACES, "", &key.namespace) } else { key.clone() };
+async fn after(
+    cluster: &Cluster,
+    key: &Key,
+    resource: Option<&Resource>,
+    moment: Moment,
+) -> Result<Vec<Change>> {
+    let root = if key.resource.is_empty() {
+        Key::core(NAMESPACES, "", &key.namespace)
+    } else {
+        key.clone()
+    };
     ensure!(!root.is(NAMESPACES) || !root.name.is_empty(), "name a namespace: namespace/NAME");
     let scope = if root.is(NAMESPACES) { Key::core("", &root.name, "") } else { key.clone() };
     let since = match moment {
         Moment::Revision(revision) => Moment::Revision(revision.saturating_add(1)),
         Moment::Time(time) => Moment::Time(time.checked_add(Duration::from_millis(1))?),
     };
-    let (mut changes, extent) = cluster.changes(&Query { key: scope, since: Some(since), ..Query::default() }).await?;
+    let (mut changes, extent) =
+        cluster.changes(&Query { key: scope, since: Some(since), ..Query::default() }).await?;
     let (is_past, shown) = match moment {
-        Moment::Revision(number) => (number <= extent.revision, format!("revision {number} (minutes are {number}m)")),
-        Moment::Time(time) => (time.as_microsecond() <= now_us(), local_time(time.as_microsecond(), &local_zone())),
+        Moment::Revision(number) => {
+            (number <= extent.revision, format!("revision {number} (minutes are {number}m)"))
+        }
+        Moment::Time(time) => {
+            (time.as_microsecond() <= now_us(), local_time(time.as_microsecond(), &local_zone()))
+        }
     };
     ensure!(is_past, "{shown} is in the future");
     ensure!(!extent.begins_after(since), "{shown} is too early: the {}", extent.beginning());
@@ -354,14 +428,21 @@ async fn after(cluster: &Cluster, key: &Key, resource: Option<&Resource>, moment
     match changes.iter().find(|change| change.is_creation()) {
         // Before a tenant's rights begin, all its objects would look new. The API refuses such a moment.
         Some(creation) => {
-            match cluster.get(&format!("{}{}", moment.root(), creation.key.path_of(&creation.object))).await {
-                Err(error) if error.code != 404 => bail!("the state at {shown} cannot be read: {error}"),
+            match cluster
+                .get(&format!("{}{}", moment.root(), creation.key.path_of(&creation.object)))
+                .await
+            {
+                Err(error) if error.code != 404 => {
+                    bail!("the state at {shown} cannot be read: {error}")
+                }
                 _ => {}
             }
         }
         None if changes.is_empty() => check_exists(cluster, &root, resource, &extent).await?,
         None => {}
     }
-    changes.retain(|it| it.is_purge || it.is_deletion() || it.is_work() || it.key == root && !it.is_noise());
+    changes.retain(|it| {
+        it.is_purge || it.is_deletion() || it.is_work() || it.key == root && !it.is_noise()
+    });
     Ok(changes)
 }

@@ -22,18 +22,28 @@ pub(crate) struct Unnamed<'a> {
 }
 
 /// Reads the source into a backup that is to be `path`.
-pub(crate) async fn write<'a>(options: &Options, path: &'a Path, keyring: &Keyring) -> Result<(Report, Unnamed<'a>)> {
+pub(crate) async fn write<'a>(
+    options: &Options,
+    path: &'a Path,
+    keyring: &Keyring,
+) -> Result<(Report, Unnamed<'a>)> {
     ensure!(!path.exists(), "{} exists: choose another name, or remove it first", path.display());
     let writing = || format!("writing {}", path.display());
     let mut spool = Spool::new(tempfile::tempfile_in(directory(path)).with_context(writing)?);
-    let report = source::read(options, keyring, &mut |version| spool.push(version).with_context(writing)).await?;
+    let report =
+        source::read(options, keyring, &mut |version| spool.push(version).with_context(writing))
+            .await?;
     ensure!(
         options.force || !report.has_errors(),
         "{report}\nnothing was written because of these errors: --force imports the rest"
     );
     let taken_s = trireme_process::clock::now_us().unsigned_abs() / 1_000_000;
-    let origin =
-        Origin { cluster: "kubernetes".to_owned(), member: "trireme import".to_owned(), taken_s, ..Origin::default() };
+    let origin = Origin {
+        cluster: "kubernetes".to_owned(),
+        member: "trireme import".to_owned(),
+        taken_s,
+        ..Origin::default()
+    };
     let mut file = tempfile::tempfile_in(directory(path)).with_context(writing)?;
     file.set_permissions(PermissionsExt::from_mode(0o600)).with_context(writing)?;
     spool.finish(origin, report.revision, &mut file).with_context(writing)?;

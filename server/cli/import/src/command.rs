@@ -57,10 +57,16 @@ pub struct Args {
 /// Runs the command.
 pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
-        ensure!(args.cluster.servers.len() <= 1, "an import reads from one server: give --server once");
-        let encryption = args.encryption_provider_config.as_deref().map(EncryptionConfig::read).transpose()?;
+        ensure!(
+            args.cluster.servers.len() <= 1,
+            "an import reads from one server: give --server once"
+        );
+        let encryption =
+            args.encryption_provider_config.as_deref().map(EncryptionConfig::read).transpose()?;
         let source = match args.etcd_snapshot {
-            Some(file) => Source::EtcdSnapshot { file, encryption_config: args.encryption_provider_config },
+            Some(file) => {
+                Source::EtcdSnapshot { file, encryption_config: args.encryption_provider_config }
+            }
             None => Source::Kubeconfig {
                 file: args.cluster.files()?,
                 server: args.cluster.servers.first().cloned(),
@@ -68,7 +74,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
                 revision: None,
             },
         };
-        let options = Options { secrets: !args.without_secrets, force: args.force, ..Options::new(source) };
+        let options =
+            Options { secrets: !args.without_secrets, force: args.force, ..Options::new(source) };
         match args.output {
             Some(output) => {
                 let key = args.secrets_key.unwrap_or_else(|| output.with_added_extension("key"));
@@ -85,10 +92,16 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     })
 }
 
-async fn write(options: &Options, output: &Path, key: &Path, encrypted: EncryptedResources) -> Result<()> {
+async fn write(
+    options: &Options,
+    output: &Path,
+    key: &Path,
+    encrypted: EncryptedResources,
+) -> Result<()> {
     ensure!(output != key, "--output and --secrets-key name the same file");
     let has_key = key.exists();
-    let keyring = if has_key { Keyring::open(key) } else { Keyring::generate() }?.with_resources(encrypted);
+    let keyring =
+        if has_key { Keyring::open(key) } else { Keyring::generate() }?.with_resources(encrypted);
     let (report, file) = backup_file::write(options, output, &keyring).await?;
     if !has_key {
         keyring.write(key)?;
@@ -103,8 +116,10 @@ async fn write(options: &Options, output: &Path, key: &Path, encrypted: Encrypte
 }
 
 async fn rehearse(options: &Options, quiet: Duration, keep: bool) -> Result<()> {
-    let dir =
-        tempfile::Builder::new().prefix("trireme-rehearsal-").tempdir().context("creating a directory for the copy")?;
+    let dir = tempfile::Builder::new()
+        .prefix("trireme-rehearsal-")
+        .tempdir()
+        .context("creating a directory for the copy")?;
     // A signal must not leave a copy of the Secrets behind.
     let mut stop = shutdown::on_signal()?;
     let started = async {
@@ -139,7 +154,9 @@ fn show_changes(rehearsal: &Rehearsal) -> usize {
     }
     let unexpected: Vec<_> = changes.iter().filter(|change| change.cause.is_none()).collect();
     unexpected.iter().for_each(|change| say!("{}", printable(&change.to_string())));
-    failing.iter().for_each(|(name, count)| say!("the writes of {name} for {count} objects are refused"));
+    failing
+        .iter()
+        .for_each(|(name, count)| say!("the writes of {name} for {count} objects are refused"));
     if unexpected.is_empty() && failing.is_empty() {
         say!("the controllers change nothing else");
     }

@@ -43,13 +43,17 @@ const STORED_DEFINITIONS: &str = "apiextensions.k8s.io/v1beta1";
 
 /// The built-in kind as which an object of this version is read.
 pub(crate) fn built_in(api_version: &str, kind: &str) -> Option<&'static Kind> {
-    let is_readable =
-        |(version, kinds): &(&str, &[&str])| *version == api_version && (kinds.is_empty() || kinds.contains(&kind));
+    let is_readable = |(version, kinds): &(&str, &[&str])| {
+        *version == api_version && (kinds.is_empty() || kinds.contains(&kind))
+    };
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-    let mut versions = registry::KINDS.iter().copied().filter(|known| known.kind == kind && known.group == group);
+    let mut versions =
+        registry::KINDS.iter().copied().filter(|known| known.kind == kind && known.group == group);
     let exact = versions.clone().find(|known| known.version == version);
     exact.or_else(|| {
-        versions.next().filter(|_| api_version == STORED_DEFINITIONS || SAME_FIELDS.iter().any(is_readable))
+        versions
+            .next()
+            .filter(|_| api_version == STORED_DEFINITIONS || SAME_FIELDS.iter().any(is_readable))
     })
 }
 
@@ -67,21 +71,38 @@ pub(crate) fn upgrade(kind: &Kind, object: &mut Value) {
 /// In v1beta1, what all versions of a definition have in common stands beside them.
 fn upgrade_definition(spec: &mut Value) {
     remove(spec, "version");
+    let shared = [
+        ("validation", "schema"),
+        ("subresources", ""),
+        ("additionalPrinterColumns", ""),
+        ("selectableFields", ""),
+    ];
     let shared =
-        [("validation", "schema"), ("subresources", ""), ("additionalPrinterColumns", ""), ("selectableFields", "")];
-    let shared = shared.map(|(old, new)| (if new.is_empty() { old } else { new }, remove(spec, old)));
+        shared.map(|(old, new)| (if new.is_empty() { old } else { new }, remove(spec, old)));
     for version in spec.get_mut("versions").and_then(Value::as_array_mut).into_iter().flatten() {
         for (name, value) in &shared {
-            value.iter().filter(|value| !value.is_null()).for_each(|value| set(version, name, value.clone()));
+            value
+                .iter()
+                .filter(|value| !value.is_null())
+                .for_each(|value| set(version, name, value.clone()));
         }
-        for column in version.get_mut("additionalPrinterColumns").and_then(Value::as_array_mut).into_iter().flatten() {
+        for column in version
+            .get_mut("additionalPrinterColumns")
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .flatten()
+        {
             remove(column, "JSONPath").into_iter().for_each(|path| set(column, "jsonPath", path));
         }
     }
     if let Some(conversion) = spec.get_mut("conversion") {
         let versions = remove(conversion, "conversionReviewVersions");
         if let Some(client) = remove(conversion, "webhookClientConfig") {
-            set(conversion, "webhook", json!({"clientConfig": client, "conversionReviewVersions": versions}));
+            set(
+                conversion,
+                "webhook",
+                json!({"clientConfig": client, "conversionReviewVersions": versions}),
+            );
         }
     }
 }
@@ -114,7 +135,11 @@ mod tests {
             ("coordination.k8s.io/v1beta1", "LeaseCandidate", None),
             ("example.com/v1", "Pod", None),
         ] {
-            assert_eq!(built_in(api_version, kind).map(|kind| kind.version), expected, "{api_version} {kind}");
+            assert_eq!(
+                built_in(api_version, kind).map(|kind| kind.version),
+                expected,
+                "{api_version} {kind}"
+            );
         }
     }
 

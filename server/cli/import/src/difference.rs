@@ -13,8 +13,10 @@ fn collect(old: &Value, new: &Value, path: &str, paths: &mut Vec<String>) {
     match (old, new) {
         _ if old == new => {}
         (Value::Object(before), Value::Object(after)) => {
-            for name in before.keys().chain(after.keys().filter(|name| !before.contains_key(name))) {
-                let below = if path.is_empty() { name.to_string() } else { format!("{path}.{name}") };
+            for name in before.keys().chain(after.keys().filter(|name| !before.contains_key(name)))
+            {
+                let below =
+                    if path.is_empty() { name.to_string() } else { format!("{path}.{name}") };
                 collect(&old[name.as_str()], &new[name.as_str()], &below, paths);
             }
         }

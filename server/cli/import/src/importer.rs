@@ -71,8 +71,11 @@ impl<'a> Importer<'a> {
     pub(crate) fn add(&mut self, mut object: Value, revision: Revision) -> Result<()> {
         let metadata = PartialObjectMetadata::of(&object).metadata();
         let (namespace, name) = (metadata.namespace().to_owned(), metadata.name().to_owned());
-        let place =
-            format!("{} {namespace}{}{name}", text(&object, "kind"), if namespace.is_empty() { "" } else { "/" });
+        let place = format!(
+            "{} {namespace}{}{name}",
+            text(&object, "kind"),
+            if namespace.is_empty() { "" } else { "/" }
+        );
         let is_api_server = metadata.labels().contains_key(API_SERVER_IDENTITY);
         let Some(kind) = self.kind_of(&object) else {
             self.unknown_kind(text(&object, "apiVersion"), text(&object, "kind"), &place);
@@ -82,7 +85,8 @@ impl<'a> Importer<'a> {
             return Ok(());
         }
         if name.is_empty() || namespace.is_empty() == kind.namespaced() {
-            self.report.error("objects without a name, or with the wrong scope, are left out", &place);
+            self.report
+                .error("objects without a name, or with the wrong scope, are left out", &place);
             return Ok(());
         }
         if !kind.is_custom() {
@@ -90,7 +94,10 @@ impl<'a> Importer<'a> {
             if let Err(why) = self.normalize(kind, &mut object, &place) {
                 // The decoder's message may quote a value.
                 let why = if kind.sealed { "" } else { &why };
-                self.report.error("objects that do not fit their schema are left out", &format!("{place} ({why})"));
+                self.report.error(
+                    "objects that do not fit their schema are left out",
+                    &format!("{place} ({why})"),
+                );
                 return Ok(());
             }
         }
@@ -111,14 +118,22 @@ impl<'a> Importer<'a> {
         let is_built_in = api_kinds::registry::KINDS.iter().any(|known| known.group == group);
         match kind {
             // They describe the processes of the old control plane.
-            "LeaseCandidate" | "StorageVersion" if is_built_in || group == "internal.apiserver.k8s.io" => {}
-            _ if is_built_in || self.definitions.contains_key(&(group.to_owned(), kind.to_owned())) => {
-                self.report
-                    .error(format!("{kind} in {api_version} cannot be read here: these objects are left out"), place);
+            "LeaseCandidate" | "StorageVersion"
+                if is_built_in || group == "internal.apiserver.k8s.io" => {}
+            _ if is_built_in
+                || self.definitions.contains_key(&(group.to_owned(), kind.to_owned())) =>
+            {
+                self.report.error(
+                    format!(
+                        "{kind} in {api_version} cannot be read here: these objects are left out"
+                    ),
+                    place,
+                );
             }
-            _ => self
-                .report
-                .warn(format!("{kind} in {api_version} has no definition: these objects are left out"), place),
+            _ => self.report.warn(
+                format!("{kind} in {api_version} has no definition: these objects are left out"),
+                place,
+            ),
         }
     }
 
@@ -131,10 +146,18 @@ impl<'a> Importer<'a> {
     }
 
     /// Makes of a built-in object what a write would store, without validation and admission.
-    fn normalize(&mut self, kind: &'static Kind, object: &mut Value, place: &str) -> Result<(), String> {
+    fn normalize(
+        &mut self,
+        kind: &'static Kind,
+        object: &mut Value,
+        place: &str,
+    ) -> Result<(), String> {
         let schema = Schema::of(kind).ok_or("it has no schema")?;
-        for stray in check(schema, object, &[], FieldValidation::Warn).map_err(|error| error.to_string())? {
-            self.report.warn(format!("{} of {} is dropped", without_indexes(&stray), kind.kind), place);
+        for stray in
+            check(schema, object, &[], FieldValidation::Warn).map_err(|error| error.to_string())?
+        {
+            self.report
+                .warn(format!("{} of {} is dropped", without_indexes(&stray), kind.kind), place);
         }
         (kind.strategy.default)(object);
         fill_zero_values(schema, object);
@@ -148,19 +171,24 @@ impl<'a> Importer<'a> {
         if kind.is(&CUSTOM_RESOURCE_DEFINITION) {
             let definition = Crd::parse(object.to_string().as_bytes()).filter(Crd::is_established);
             self.definitions
-                .extend(definition.map(|it| ((it.spec.group.clone(), it.status.accepted_names.kind.clone()), it)));
+                .extend(definition.map(|it| {
+                    ((it.spec.group.clone(), it.status.accepted_names.kind.clone()), it)
+                }));
         } else if kind.is(&IP_ADDRESS) {
             self.addresses.insert(key.to_owned());
         } else if kind.is(&SERVICE) {
-            let allocations = api_rest::stored::allocations(object, &|| uuid::Uuid::new_v4().to_string());
-            self.allocations.extend(allocations.map_err(|status| anyhow!("{key}: {}", status.message))?);
+            let allocations =
+                api_rest::stored::allocations(object, &|| uuid::Uuid::new_v4().to_string());
+            self.allocations
+                .extend(allocations.map_err(|status| anyhow!("{key}: {}", status.message))?);
         }
         Ok(())
     }
 
     fn put(&mut self, key: String, payload: Payload, revision: Revision) -> Result<()> {
         // Objects may share a revision, as Events of a second etcd do. Their places in the store must differ.
-        self.entries = self.entries.checked_add(1).ok_or_else(|| anyhow!("more than {} objects", u32::MAX))?;
+        self.entries =
+            self.entries.checked_add(1).ok_or_else(|| anyhow!("more than {} objects", u32::MAX))?;
         self.report.revision = self.report.revision.max(revision);
         let record = VersionRecord {
             key: key.into(),
@@ -178,7 +206,9 @@ impl<'a> Importer<'a> {
             self.last_progress = Instant::now();
             match self.expected {
                 0 => eprintln!("{} objects so far", self.report.objects),
-                expected => eprintln!("{} objects so far, of about {expected}", self.report.objects),
+                expected => {
+                    eprintln!("{} objects so far, of about {expected}", self.report.objects)
+                }
             }
         }
     }

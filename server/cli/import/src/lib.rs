@@ -41,7 +41,11 @@ pub fn check(options: &Options) -> LocalBoxFuture<'_, Result<Report>> {
 ///
 /// # Errors
 /// When `output` exists, the source cannot be read, or the report has errors and [`Options::force`] is off.
-pub fn import<'a>(options: &'a Options, output: &'a Path, keyring: &'a Keyring) -> LocalBoxFuture<'a, Result<Report>> {
+pub fn import<'a>(
+    options: &'a Options,
+    output: &'a Path,
+    keyring: &'a Keyring,
+) -> LocalBoxFuture<'a, Result<Report>> {
     Box::pin(async move {
         let (report, file) = backup_file::write(options, output, keyring).await?;
         file.publish()?;
@@ -55,6 +59,10 @@ pub fn import<'a>(options: &'a Options, output: &'a Path, keyring: &'a Keyring) 
 ///
 /// # Errors
 /// When the source cannot be read, or the master does not start.
-pub fn rehearse<'a>(options: &'a Options, dir: &'a Path, port: u16) -> LocalBoxFuture<'a, Result<(Report, Rehearsal)>> {
+pub fn rehearse<'a>(
+    options: &'a Options,
+    dir: &'a Path,
+    port: u16,
+) -> LocalBoxFuture<'a, Result<(Report, Rehearsal)>> {
     Box::pin(rehearsal::create(options, dir, port))
 }

@@ -61,9 +61,12 @@ impl Report {
 
     fn add(&mut self, severity: Severity, message: String, place: &str) {
         let message = printable(&message);
-        let found = self.findings.binary_search_by(|known| (known.severity, &known.message).cmp(&(severity, &message)));
+        let found = self
+            .findings
+            .binary_search_by(|known| (known.severity, &known.message).cmp(&(severity, &message)));
         let index = found.unwrap_or_else(|index| {
-            self.findings.insert(index, Finding { severity, message, count: 0, examples: Vec::new() });
+            self.findings
+                .insert(index, Finding { severity, message, count: 0, examples: Vec::new() });
             index
         });
         let finding = &mut self.findings[index];
@@ -76,7 +79,12 @@ impl Report {
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", if self.severity == Severity::Error { "error" } else { "warning" }, self.message)?;
+        write!(
+            f,
+            "{}: {}",
+            if self.severity == Severity::Error { "error" } else { "warning" },
+            self.message
+        )?;
         match (self.examples.join(", "), self.count - self.examples.len() as u64) {
             (none, _) if none.is_empty() => Ok(()),
             (all, 0) => write!(f, "\n  {all}"),
@@ -87,7 +95,13 @@ impl fmt::Display for Finding {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "read {} objects of {} resources at revision {}", self.objects, self.resources.len(), self.revision)?;
+        write!(
+            f,
+            "read {} objects of {} resources at revision {}",
+            self.objects,
+            self.resources.len(),
+            self.revision
+        )?;
         if !self.version.is_empty() {
             write!(f, " from Kubernetes {}", self.version)?;
         }

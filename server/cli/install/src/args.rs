@@ -70,7 +70,12 @@ pub struct Args {
                                 "service_cluster_ip_range", "registries", "server_settings"])]
     pub(crate) replace_kubelet: bool,
     /// With --take-over or --replace-kubelet: ignore this unsupported flag of the old programs.
-    #[arg(long = "ignore-flag", value_name = "NAME", value_delimiter = ',', requires = "replacing")]
+    #[arg(
+        long = "ignore-flag",
+        value_name = "NAME",
+        value_delimiter = ',',
+        requires = "replacing"
+    )]
     pub(crate) ignore_flags: Vec<String>,
     /// With --take-over: continue even if some objects are incompatible.
     #[arg(long, requires = "take_over")]
@@ -108,7 +113,9 @@ fn master_address(text: &str) -> Result<String, &'static str> {
     }
     match text.rsplit_once(':') {
         None if !text.is_empty() => Ok(format!("{text}:{API_PORT}")),
-        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(text.to_owned()),
+        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => {
+            Ok(text.to_owned())
+        }
         _ => Err("expected a host name or an address, with an optional port"),
     }
 }

@@ -24,7 +24,12 @@ use crate::{inheritance, settings, settings_file, units};
 fn peer_client(address: &str) -> Result<Client> {
     let peer = CertifiedKey::read(&Path::new(TLS).join("peer"))?;
     let ca_pem = read_file(&Path::new(TLS).join("ca.crt"))?;
-    Ok(Client::new(api_kube::Options::new(vec![address.to_owned()], ca_pem, peer.cert_pem, peer.key_pem))?)
+    Ok(Client::new(api_kube::Options::new(
+        vec![address.to_owned()],
+        ca_pem,
+        peer.cert_pem,
+        peer.key_pem,
+    ))?)
 }
 
 /// The settings that a master runs with; `None` if it runs 0.4.0 or earlier.
@@ -38,7 +43,10 @@ pub async fn fetch(address: &str) -> Result<Option<SettingsBundle>> {
 }
 
 /// The settings of the first master of `--join` that answers.
-async fn fetch_for_join(args: &Args, installation: &Installation) -> Result<Option<SettingsBundle>> {
+async fn fetch_for_join(
+    args: &Args,
+    installation: &Installation,
+) -> Result<Option<SettingsBundle>> {
     let mut found = None;
     let ask = async || {
         let requests = installation.join.iter().map(|address| Box::pin(fetch(address)));
@@ -55,7 +63,12 @@ async fn fetch_for_join(args: &Args, installation: &Installation) -> Result<Opti
 }
 
 /// Gives a joining master the cluster's settings. Those on its command line count more.
-pub async fn receive(steps: &Steps, args: &Args, client: &Client, installation: &mut Installation) -> Result<()> {
+pub async fn receive(
+    steps: &Steps,
+    args: &Args,
+    client: &Client,
+    installation: &mut Installation,
+) -> Result<()> {
     let inherited = inheritance::receive(steps, client).await?;
     let bundle = match fetch_for_join(args, installation).await? {
         Some(bundle) => {
@@ -74,18 +87,26 @@ pub async fn receive(steps: &Steps, args: &Args, client: &Client, installation: 
 }
 
 /// The same for an installed master that has joined again: the settings may have changed while it was no member.
-pub async fn receive_again(steps: &Steps, args: &Args, installation: &mut Installation) -> Result<()> {
+pub async fn receive_again(
+    steps: &Steps,
+    args: &Args,
+    installation: &mut Installation,
+) -> Result<()> {
     let Some(bundle) = fetch_for_join(args, installation).await? else { return Ok(()) };
     take_addresses(&bundle.values, installation);
-    let own: Settings = args.server_settings.iter().map(|(key, _)| (key.clone(), Vec::new())).collect();
-    let mut changes: Settings = ClusterSetting::all().iter().map(|it| (it.key().to_owned(), Vec::new())).collect();
+    let own: Settings =
+        args.server_settings.iter().map(|(key, _)| (key.clone(), Vec::new())).collect();
+    let mut changes: Settings =
+        ClusterSetting::all().iter().map(|it| (it.key().to_owned(), Vec::new())).collect();
     changes.retain(|key, _| !own.contains_key(key));
     changes.extend(accept(steps, bundle, &own)?);
 
     // Joins up to 0.4.0 passed on few settings, so no other master may have these.
     let text = fs::read_to_string(SERVER_SETTINGS)?;
     let mut replaced = settings_file::parse(&text).context(SERVER_SETTINGS)?;
-    replaced.retain(|key, values| !FIXED.contains(&key.as_str()) && changes.get(key).is_some_and(|new| new != values));
+    replaced.retain(|key, values| {
+        !FIXED.contains(&key.as_str()) && changes.get(key).is_some_and(|new| new != values)
+    });
     if !replaced.is_empty() {
         let keys = Vec::from_iter(replaced.into_keys()).join(", ");
         say!("  warning: the cluster's settings replace this master's {keys}");
@@ -116,7 +137,9 @@ fn accept(steps: &Steps, mut bundle: SettingsBundle, own: &Settings) -> Result<S
     }
 
     // A file that is in place keeps its path, for it may name others beside it.
-    bundle.files.retain(|path, text| !read_file(Path::new(path)).is_ok_and(|present| present == *text));
+    bundle
+        .files
+        .retain(|path, text| !read_file(Path::new(path)).is_ok_and(|present| present == *text));
     relocate_files(&mut bundle)?;
     for (path, text) in &bundle.files {
         keep_copy(Path::new(path), text)?;
@@ -132,9 +155,16 @@ pub fn relocate_files(bundle: &mut SettingsBundle) -> Result<()> {
             if !is_settings_file(Path::new(value))
                 && let Some(text) = bundle.files.get(value).cloned()
             {
-                *value = if number == 1 { format!("{ETC}/{key}") } else { format!("{ETC}/{key}-{number}") };
+                *value = if number == 1 {
+                    format!("{ETC}/{key}")
+                } else {
+                    format!("{ETC}/{key}-{number}")
+                };
                 let other = bundle.files.insert(value.clone(), text.clone());
-                ensure!(other.is_none_or(|other| other == text), "two files would become {value}: put both into {ETC}");
+                ensure!(
+                    other.is_none_or(|other| other == text),
+                    "two files would become {value}: put both into {ETC}"
+                );
             }
         }
     }
@@ -158,8 +188,12 @@ pub fn edit(steps: &Steps, installation: &mut Installation, changes: &Settings) 
     installation.server_settings.extend(changes.clone());
     installation.server_settings.retain(|_, values| !values.is_empty());
     let all = settings::of_master(installation, "");
-    let changes = changes.keys().map(|key| (key.clone(), all.get(key).cloned().unwrap_or_default())).collect();
-    let text = settings_file::edit(&fs::read_to_string(SERVER_SETTINGS)?, &changes).context(SERVER_SETTINGS)?;
+    let changes = changes
+        .keys()
+        .map(|key| (key.clone(), all.get(key).cloned().unwrap_or_default()))
+        .collect();
+    let text = settings_file::edit(&fs::read_to_string(SERVER_SETTINGS)?, &changes)
+        .context(SERVER_SETTINGS)?;
     units::mark_outdated(units::MASTER)?;
     settings_file::replace(steps, SERVER_SETTINGS, &text)?;
     steps.save(installation)

@@ -58,11 +58,14 @@ impl Inheritance {
         else {
             bail!("the keyring does not encrypt");
         };
-        let (sealed, transaction) = (STANDARD.encode([&nonce[..], &ciphertext].concat()), self.transaction.as_deref());
+        let (sealed, transaction) =
+            (STANDARD.encode([&nonce[..], &ciphertext].concat()), self.transaction.as_deref());
         let data = json!({"key": key_id.to_string(), "sealed": sealed, "transaction": transaction.unwrap_or_default()});
         let object = json!({"metadata": {"name": NAME}, "data": data});
         let written = match client.create(CONFIG_MAPS, &object).await {
-            Err(error) if error.code() == 409 => client.update(&format!("{CONFIG_MAPS}/{NAME}"), &object).await,
+            Err(error) if error.code() == 409 => {
+                client.update(&format!("{CONFIG_MAPS}/{NAME}"), &object).await
+            }
             other => other,
         };
         written.map(drop).with_context(|| format!("writing the ConfigMap {NAME}"))
@@ -71,8 +74,14 @@ impl Inheritance {
 
 /// Passes when the take-over of this transaction is final, and masters can join.
 pub async fn check_published(client: &Client, transaction: &str) -> Result<()> {
-    let found = client.get(&format!("{CONFIG_MAPS}/{NAME}")).await.context("the first master does not serve")?;
-    ensure!(ConfigMap::of(&found).data().get("transaction") == Some(transaction), "the first master does not serve");
+    let found = client
+        .get(&format!("{CONFIG_MAPS}/{NAME}"))
+        .await
+        .context("the first master does not serve")?;
+    ensure!(
+        ConfigMap::of(&found).data().get("transaction") == Some(transaction),
+        "the first master does not serve"
+    );
     Ok(())
 }
 
@@ -88,10 +97,13 @@ pub async fn receive(steps: &Steps, client: &Client) -> Result<Settings> {
         let (nonce, ciphertext) = sealed.split_first_chunk()?;
         keyring.open(NAME.as_bytes(), data.get("key")?.parse().ok()?, nonce, ciphertext)
     };
-    let text = open().with_context(|| format!("the ConfigMap {NAME} was changed, or belongs to another cluster"))?;
+    let text = open().with_context(|| {
+        format!("the ConfigMap {NAME} was changed, or belongs to another cluster")
+    })?;
     let inheritance: Inheritance = api_json::from_slice(&text)?;
     // Any master's process can seal it, and root acts on it.
-    let is_plain = |name: &String| Path::new(name).file_name().is_some_and(|plain| plain == name.as_str());
+    let is_plain =
+        |name: &String| Path::new(name).file_name().is_some_and(|plain| plain == name.as_str());
     ensure!(
         inheritance.files.keys().all(is_plain) && !inheritance.settings.contains_key("data-dir"),
         "the ConfigMap {NAME} names a path outside {TLS}"

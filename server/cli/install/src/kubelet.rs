@@ -55,9 +55,14 @@ pub async fn check(args: &Args) -> Result<Installation> {
     let access = access(&kubeconfig)?;
     let subject = CertificateInfo::read("", &access.cert_pem)?.subject;
     let name = subject.split(", ").find_map(|part| part.strip_prefix("CN=system:node:"));
-    let (name, client) =
-        (name.context("the kubelet's certificate is not a node certificate")?, Client::new(access.clone())?);
-    client.get("/trireme/masters").await.context("the kubelet's cluster must be Trireme's: see --take-over")?;
+    let (name, client) = (
+        name.context("the kubelet's certificate is not a node certificate")?,
+        Client::new(access.clone())?,
+    );
+    client
+        .get("/trireme/masters")
+        .await
+        .context("the kubelet's cluster must be Trireme's: see --take-over")?;
     let node = Node::from_json(client.get(&format!("/api/v1/nodes/{name}")).await?);
     let address = node.status().addresses().iter().find(|it| it.type_() == "InternalIP");
 
@@ -80,18 +85,27 @@ pub async fn check(args: &Args) -> Result<Installation> {
         is_complete: false,
     });
     if installation.name != name {
-        errors.push(format!("the master is named {} and the node {name}: the names must match", installation.name));
+        errors.push(format!(
+            "the master is named {} and the node {name}: the names must match",
+            installation.name
+        ));
     }
     let own = if installation.is_master { installation.directories() } else { Vec::new() };
     (installation.is_node, installation.kubelet_kubeconfig) = (true, Some(kubeconfig));
     installation.node_settings = translate(&command, &args.ignore_flags, &mut errors);
     installation.node_settings.extend(preflight::grouped(&args.node_settings));
-    let used = installation.directories().into_iter().filter(|it| !own.contains(it) && preflight::has_content(it));
+    let used = installation
+        .directories()
+        .into_iter()
+        .filter(|it| !own.contains(it) && preflight::has_content(it));
     installation.kept.extend(used);
-    for key in installation.node_settings.keys().filter(|key| settings::FIXED.contains(&key.as_str())) {
+    for key in
+        installation.node_settings.keys().filter(|key| settings::FIXED.contains(&key.as_str()))
+    {
         errors.push(format!("the setting {key} is taken from the kubelet, and cannot be set"));
     }
-    let checked = preflight::check_settings("agent", &settings::of_node(&installation, None), &mut errors);
+    let checked =
+        preflight::check_settings("agent", &settings::of_node(&installation, None), &mut errors);
     errors.collect(checked);
     errors.collect(runtime::check(args, &installation));
     errors.into_result().map(|()| installation)
@@ -102,15 +116,21 @@ fn pods_path(node: &str) -> String {
 }
 
 fn check_drained(node: &Node, pods: &[Value]) -> Result<()> {
-    let advice = format!("run `kubectl drain {} --ignore-daemonsets` first", node.metadata().name());
+    let advice =
+        format!("run `kubectl drain {} --ignore-daemonsets` first", node.metadata().name());
     ensure!(node.spec().unschedulable() == Some(true), "the node is not cordoned: {advice}");
     let is_left = |pod: &&Pod| {
-        let stays = pod.metadata().owner_references().iter().any(|it| matches!(it.kind(), "DaemonSet" | "Node"));
+        let stays = pod
+            .metadata()
+            .owner_references()
+            .iter()
+            .any(|it| matches!(it.kind(), "DaemonSet" | "Node"));
         !stays && !matches!(pod.status().phase(), Some(PodPhase::Succeeded | PodPhase::Failed))
     };
     let left = pods.iter().map(Pod::of).filter(is_left);
-    let left: Vec<String> =
-        left.map(|pod| format!("{}/{}", pod.metadata().namespace(), pod.metadata().name())).collect();
+    let left: Vec<String> = left
+        .map(|pod| format!("{}/{}", pod.metadata().namespace(), pod.metadata().name()))
+        .collect();
     ensure!(left.is_empty(), "the node still runs {}: {advice}", left.join(", "));
     Ok(())
 }
@@ -119,9 +139,12 @@ fn check_drained(node: &Node, pods: &[Value]) -> Result<()> {
 fn translate(command: &[String], ignored: &[String], errors: &mut ConfigErrors) -> Settings {
     let agent = trireme_agent::Args::augment_args(clap::Command::new("agent"));
     let mut result = Settings::new();
-    let is_ignored =
-        |flag: &str| DROPPED.contains(&flag) || ignored.iter().any(|it| it.trim_start_matches('-') == flag);
-    for (flag, value) in flags(command).filter(|(flag, value)| !is_ignored(flag) && !value.is_empty()) {
+    let is_ignored = |flag: &str| {
+        DROPPED.contains(&flag) || ignored.iter().any(|it| it.trim_start_matches('-') == flag)
+    };
+    for (flag, value) in
+        flags(command).filter(|(flag, value)| !is_ignored(flag) && !value.is_empty())
+    {
         let (key, value) = match flag {
             "config" => (trireme_agent::kubelet_config::FLAG, value.to_owned()),
             // The kubelet makes `kubepods` below it.
@@ -137,8 +160,13 @@ fn translate(command: &[String], ignored: &[String], errors: &mut ConfigErrors) 
         }
     }
     // Without this setting the agent would run a containerd of its own.
-    let config = result.get(trireme_agent::kubelet_config::FLAG).and_then(|files| yaml(Path::new(files.last()?)).ok());
-    let configured = config.as_ref().and_then(|it| it["containerRuntimeEndpoint"].as_str()).filter(|it| !it.is_empty());
+    let config = result
+        .get(trireme_agent::kubelet_config::FLAG)
+        .and_then(|files| yaml(Path::new(files.last()?)).ok());
+    let configured = config
+        .as_ref()
+        .and_then(|it| it["containerRuntimeEndpoint"].as_str())
+        .filter(|it| !it.is_empty());
     let defaults = [
         ("container-runtime-endpoint", configured.unwrap_or(RUNTIME)),
         ("pod-network", "none"),
@@ -165,7 +193,12 @@ fn access(kubeconfig: &Path) -> Result<Options> {
         };
         let cert_pem = certificates(&user.client_certificate.pem()?);
         let key_pem = key_formats::key_pair(&user.client_key.pem()?)?.serialize_pem();
-        Ok(Options::new(vec![endpoint(&cluster.server)?], cluster.certificate_authority.pem()?, cert_pem, key_pem))
+        Ok(Options::new(
+            vec![endpoint(&cluster.server)?],
+            cluster.certificate_authority.pem()?,
+            cert_pem,
+            key_pem,
+        ))
     };
     read().with_context(|| kubeconfig.display().to_string())
 }
@@ -178,14 +211,16 @@ fn certificates(pem: &str) -> String {
 
 /// Stops the kubelet and its pods, and gives the agent its certificate. It does nothing once the agent has a unit.
 pub async fn retire(steps: &Steps, installation: &Installation) -> Result<()> {
-    let Some(kubeconfig) = installation.kubelet_kubeconfig.as_ref().filter(|_| !units::path(units::NODE).exists())
+    let Some(kubeconfig) =
+        installation.kubelet_kubeconfig.as_ref().filter(|_| !units::path(units::NODE).exists())
     else {
         return Ok(());
     };
     // Again, for the node may have taken pods since a run that failed.
     if units::is_active(units::KUBELET) {
         let client = Client::new(access(kubeconfig)?)?;
-        let node = Node::from_json(client.get(&format!("/api/v1/nodes/{}", installation.name)).await?);
+        let node =
+            Node::from_json(client.get(&format!("/api/v1/nodes/{}", installation.name)).await?);
         let pods = client.get(&pods_path(&installation.name)).await?;
         check_drained(&node, items(&pods, "items"))?;
     }
@@ -212,10 +247,13 @@ mod tests {
 
     #[test]
     fn flags_become_settings_and_the_rest_is_named() {
-        let line = "kubelet --kubeconfig=/k --config /c --max-pods=9 --cgroup-root=/ --new=1 --newer -v=2";
-        let (command, mut errors) = (line.split(' ').map(str::to_owned).collect::<Vec<_>>(), ConfigErrors::default());
+        let line =
+            "kubelet --kubeconfig=/k --config /c --max-pods=9 --cgroup-root=/ --new=1 --newer -v=2";
+        let (command, mut errors) =
+            (line.split(' ').map(str::to_owned).collect::<Vec<_>>(), ConfigErrors::default());
         let found = translate(&command, &["newer".to_owned()], &mut errors);
-        let found: Vec<String> = found.iter().map(|(key, values)| format!("{key}={}", values.concat())).collect();
+        let found: Vec<String> =
+            found.iter().map(|(key, values)| format!("{key}={}", values.concat())).collect();
         let expected = format!(
             "cgroup-root=/kubepods container-runtime-endpoint={RUNTIME} kubelet-config=/c max-pods=9 no-service-proxy=true \
              pod-network=none"
@@ -236,13 +274,20 @@ mod tests {
         ] {
             let node = Node::from_json(json!({"spec": {"unschedulable": is_cordoned}}));
             let pod = json!({"metadata": {"ownerReferences": [{"kind": owner}]}, "status": {"phase": phase}});
-            assert_eq!(check_drained(&node, &[pod]).is_ok(), is_drained, "{is_cordoned} {owner} {phase}");
+            assert_eq!(
+                check_drained(&node, &[pod]).is_ok(),
+                is_drained,
+                "{is_cordoned} {owner} {phase}"
+            );
         }
     }
 
     #[test]
     fn a_key_beside_the_certificate_is_left_out() {
         let block = |label: &str| format!("-----BEGIN {label}-----\nAA==\n-----END {label}-----\n");
-        assert_eq!(certificates(&(block("CERTIFICATE") + &block("EC PRIVATE KEY"))), block("CERTIFICATE"));
+        assert_eq!(
+            certificates(&(block("CERTIFICATE") + &block("EC PRIVATE KEY"))),
+            block("CERTIFICATE")
+        );
     }
 }

@@ -87,7 +87,9 @@ impl Installation {
 
     /// Whether a cluster knows this machine's name and role, so that a further run cannot choose them again.
     pub(crate) fn is_established(&self) -> bool {
-        self.is_complete || self.kubelet_kubeconfig.is_some() || PathBuf::from(TLS).join("peer.crt").exists()
+        self.is_complete
+            || self.kubelet_kubeconfig.is_some()
+            || PathBuf::from(TLS).join("peer.crt").exists()
     }
 
     pub(crate) fn describe(&self) -> String {
@@ -127,8 +129,16 @@ impl Installation {
     /// The directories that it fills.
     pub(crate) fn directories(&self) -> Vec<PathBuf> {
         let logs = path(&self.node_settings, "pod-logs-dir", "/var/log/pods");
-        let of_node = [logs.with_file_name("containers"), logs, self.root_dir()].into_iter().filter(|_| self.is_node);
-        of_node.chain([self.data_dir(), STATE.into(), BACKUPS.into()].into_iter().filter(|_| self.is_master)).collect()
+        let of_node = [logs.with_file_name("containers"), logs, self.root_dir()]
+            .into_iter()
+            .filter(|_| self.is_node);
+        of_node
+            .chain(
+                [self.data_dir(), STATE.into(), BACKUPS.into()]
+                    .into_iter()
+                    .filter(|_| self.is_master),
+            )
+            .collect()
     }
 }
 

@@ -50,9 +50,11 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
         if args.take_over || take_over::is_unfinished() {
             return Box::pin(take_over::run(&mut args)).await;
         }
-        let joins_other_cluster = Box::pin(reconfigure::cluster_change::prepare_join(&mut args)).await?;
+        let joins_other_cluster =
+            Box::pin(reconfigure::cluster_change::prepare_join(&mut args)).await?;
         let staged = backups::restore::stage(&mut args)?;
-        let changes_cluster = joins_other_cluster || staged.as_ref().is_some_and(|it| it.changes_cluster);
+        let changes_cluster =
+            joins_other_cluster || staged.as_ref().is_some_and(|it| it.changes_cluster);
         let mut installation = if args.replace_kubelet {
             Box::pin(kubelet::check(&args)).await?
         } else {
@@ -81,13 +83,16 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
         }
         if installation.is_master {
             let must_restart = is_upgrade || has_new_keys || change.restarts(units::MASTER);
-            change.revert_on_error(master::install(&steps, &args, &mut installation, must_restart).await)?;
+            change.revert_on_error(
+                master::install(&steps, &args, &mut installation, must_restart).await,
+            )?;
         }
         if installation.is_node {
             Box::pin(kubelet::retire(&steps, &installation)).await?;
             let is_reissued = node_identity::reissue_if_revoked(&steps, &installation).await?;
             let must_restart = is_upgrade || is_reissued || change.restarts(units::NODE);
-            change.revert_on_error(node::install(&steps, &args, &installation, must_restart).await)?;
+            change
+                .revert_on_error(node::install(&steps, &args, &installation, must_restart).await)?;
         }
         change.finish(&args, &installation).await?;
         upgrade::set_up(&steps, &installation).await?;
@@ -100,7 +105,9 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
         Box::pin(backups::restore::finish(&steps, &args, &installation)).await?;
         match &args.token {
             _ if !steps.has_changed() => say!("Nothing to do: all is installed, and serves."),
-            None if is_first && installation.is_master => master::print_next_steps(&installation).await,
+            None if is_first && installation.is_master => {
+                master::print_next_steps(&installation).await
+            }
             Some(JoinToken::Master(_)) => {
                 say!("{} serves. `trireme cluster status` shows who votes.", installation.name)
             }

@@ -22,7 +22,8 @@ use trireme_process::say;
 
 use crate::args::{Args, JoinToken};
 use crate::layout::{
-    API_PORT, BACKUPS, Installation, MANIFESTS, PEER_PORT, ROOT_KUBECONFIG, SERVER_SETTINGS, TLS, USER,
+    API_PORT, BACKUPS, Installation, MANIFESTS, PEER_PORT, ROOT_KUBECONFIG, SERVER_SETTINGS, TLS,
+    USER,
 };
 use crate::steps::{Steps, output, own_program, wait_until};
 use crate::{cluster_settings, node_identity, settings, units};
@@ -62,7 +63,12 @@ pub fn add_user(steps: &Steps) -> Result<bool> {
     Ok(has_user)
 }
 
-pub async fn install(steps: &Steps, args: &Args, installation: &mut Installation, is_upgrade: bool) -> Result<()> {
+pub async fn install(
+    steps: &Steps,
+    args: &Args,
+    installation: &mut Installation,
+    is_upgrade: bool,
+) -> Result<()> {
     let has_user = add_user(steps)?;
     let is_new = !Path::new(SERVER_SETTINGS).exists();
     if is_new || !has_user {
@@ -75,7 +81,15 @@ pub async fn install(steps: &Steps, args: &Args, installation: &mut Installation
         if is_new && steps.begin(format_args!("issue certificates, in {TLS}")) {
             issue_certificates(installation)?;
         }
-        steps.run(&["chown", "--recursive", "--no-dereference", &format!("{USER}:"), TLS, &data_dir, BACKUPS])?;
+        steps.run(&[
+            "chown",
+            "--recursive",
+            "--no-dereference",
+            &format!("{USER}:"),
+            TLS,
+            &data_dir,
+            BACKUPS,
+        ])?;
     }
     if is_new {
         let cluster_id = format!("{:016x}", rand::random::<u64>());
@@ -86,7 +100,8 @@ pub async fn install(steps: &Steps, args: &Args, installation: &mut Installation
     crate::kms::grant_access(steps)?;
     write_kubeconfig(steps, installation)?;
     link(steps, Path::new(kubeconfig::INSTALLED), ROOT_KUBECONFIG)?;
-    let service = if installation.shared.virtual_address.is_some() { NETWORK_PRIVILEGES } else { "" };
+    let service =
+        if installation.shared.virtual_address.is_some() { NETWORK_PRIVILEGES } else { "" };
     units::start(steps, units::MASTER, service, is_upgrade)?;
     if steps.is_dry_run {
         return Ok(());
@@ -94,17 +109,28 @@ pub async fn install(steps: &Steps, args: &Args, installation: &mut Installation
     reissue_administrator_if_revoked(steps, installation).await?;
     let client = Client::new(access(vec![installation.api().to_string()])?)?;
     // No pod is admitted before its namespace has this account.
-    let serves = async || Ok(client.get("/api/v1/namespaces/default/serviceaccounts/default").await.map(drop)?);
-    wait_until(args.timeout, serves).await.map_err(|error| units::with_log(units::MASTER, &error))?;
+    let serves = async || {
+        Ok(client.get("/api/v1/namespaces/default/serviceaccounts/default").await.map(drop)?)
+    };
+    wait_until(args.timeout, serves)
+        .await
+        .map_err(|error| units::with_log(units::MASTER, &error))?;
     // A restore writes last, because a webhook's pod may need this machine's node.
-    if crate::backups::unfinished::is_unfinished() { Ok(()) } else { publish(steps, args, installation).await }
+    if crate::backups::unfinished::is_unfinished() {
+        Ok(())
+    } else {
+        publish(steps, args, installation).await
+    }
 }
 
 /// Stores what other machines take from the cluster. It writes only what differs.
 pub async fn publish(steps: &Steps, args: &Args, installation: &Installation) -> Result<()> {
     let client = Client::new(access(vec![installation.api().to_string()])?)?;
     if installation.join.is_empty() || crate::backups::unfinished::is_unfinished() {
-        match publish_settings(&client, installation).await.with_context(|| format!("writing the ConfigMap {SHARED}")) {
+        match publish_settings(&client, installation)
+            .await
+            .with_context(|| format!("writing the ConfigMap {SHARED}"))
+        {
             // No object may stop an upgrade or a rotation of keys, which run this command.
             Err(error) if installation.is_complete => {
                 say!(
@@ -126,15 +152,23 @@ pub async fn publish(steps: &Steps, args: &Args, installation: &Installation) ->
 fn create_audit_directory(steps: &Steps, installation: &Installation) -> Result<()> {
     let log = installation.server_settings.get("audit-log-path").and_then(|values| values.last());
     match log.and_then(|log| Path::new(log).parent()) {
-        Some(directory) if directory.is_absolute() && !directory.exists() => {
-            steps.run(&["install", "--directory", "--mode=700", "--owner", USER, &directory.to_string_lossy()])
-        }
+        Some(directory) if directory.is_absolute() && !directory.exists() => steps.run(&[
+            "install",
+            "--directory",
+            "--mode=700",
+            "--owner",
+            USER,
+            &directory.to_string_lossy(),
+        ]),
         _ => Ok(()),
     }
 }
 
 /// Root holds the CA's key, so a revocation of the administrator need not lock it out.
-async fn reissue_administrator_if_revoked(steps: &Steps, installation: &Installation) -> Result<()> {
+async fn reissue_administrator_if_revoked(
+    steps: &Steps,
+    installation: &Installation,
+) -> Result<()> {
     if installation.is_complete
         && is_refused(access(vec![installation.api().to_string()])?).await?
         && steps.begin("replace the administrator's certificate, which the cluster refuses")
@@ -153,11 +187,17 @@ pub async fn is_refused(access: api_kube::Options) -> Result<bool> {
 pub fn back_up(steps: &Steps, installation: &Installation) -> Result<String> {
     let program = own_program();
     // A repeated command may come within the same second.
-    let mut names = (now_us() / 1_000_000..i64::MAX).map(|time_s| format!("{BACKUPS}/before-upgrade-{time_s}"));
-    let is_free = |name: &String| !Path::new(name).exists() && !Path::new(&format!("{name}.partial")).exists();
+    let mut names =
+        (now_us() / 1_000_000..i64::MAX).map(|time_s| format!("{BACKUPS}/before-upgrade-{time_s}"));
+    let is_free = |name: &String| {
+        !Path::new(name).exists() && !Path::new(&format!("{name}.partial")).exists()
+    };
     let file = names.find(is_free).context("no name for the backup is free")?;
-    let flags =
-        [format!("--master={}", installation.api()), format!("--ca={TLS}/ca.crt"), format!("--identity={TLS}/admin")];
+    let flags = [
+        format!("--master={}", installation.api()),
+        format!("--ca={TLS}/ca.crt"),
+        format!("--identity={TLS}/admin"),
+    ];
     if steps.begin(format_args!("save a backup as {file}")) {
         output(&[&program, "snapshot", "save", &file, &flags[0], &flags[1], &flags[2]])?;
     }
@@ -182,8 +222,8 @@ async fn join(steps: &Steps, args: &Args, installation: &mut Installation) -> Re
     match client.get(&format!("{CONFIG_MAPS}/{SHARED}")).await {
         Ok(found) => {
             let text = ConfigMap::of(&found).data().get("settings").unwrap_or("{}");
-            installation.shared =
-                api_json::from_slice(text.as_bytes()).with_context(|| format!("the ConfigMap {SHARED}"))?;
+            installation.shared = api_json::from_slice(text.as_bytes())
+                .with_context(|| format!("the ConfigMap {SHARED}"))?;
         }
         // The cluster was made by hand.
         Err(error) if error.code() == 404 => {}
@@ -194,19 +234,34 @@ async fn join(steps: &Steps, args: &Args, installation: &mut Installation) -> Re
 }
 
 /// Has the cluster add this master. Returns the identity for its empty data directory.
-pub async fn become_member(args: &Args, installation: &Installation) -> Result<raft_node::Identity> {
+pub async fn become_member(
+    args: &Args,
+    installation: &Installation,
+) -> Result<raft_node::Identity> {
     let options = JoinOptions {
         masters: installation.join.clone(),
-        token: if let Some(JoinToken::Master(token)) = &args.token { Some(token.clone()) } else { None },
+        token: if let Some(JoinToken::Master(token)) = &args.token {
+            Some(token.clone())
+        } else {
+            None
+        },
         name: installation.name.clone(),
         peer_address: SocketAddr::new(installation.address, PEER_PORT).to_string(),
         api_address: installation.api().to_string(),
-        etcd_url: installation.server_settings.get("etcd-listen").map(|url| url.concat()).unwrap_or_default(),
-        replica: installation.server_settings.get("replica").is_some_and(|value| value == &["true"]),
+        etcd_url: installation
+            .server_settings
+            .get("etcd-listen")
+            .map(|url| url.concat())
+            .unwrap_or_default(),
+        replica: installation
+            .server_settings
+            .get("replica")
+            .is_some_and(|value| value == &["true"]),
         tls_dir: TLS.into(),
     };
     let joined = tokio::time::timeout(args.timeout, trireme_join::run(&options)).await;
-    let joined = joined.context("timed out waiting for the cluster to accept this master (--timeout)")??;
+    let joined =
+        joined.context("timed out waiting for the cluster to accept this master (--timeout)")??;
     Ok(raft_node::Identity { cluster: joined.cluster_id, member: joined.id, birth: 0 })
 }
 
@@ -218,7 +273,8 @@ pub async fn publish_names(client: &Client, names: &[String]) -> Result<()> {
         Err(error) if error.code() == 404 => return Ok(()),
         found => ConfigMap::from_json(found?),
     };
-    let mut shared: crate::layout::SharedSettings = api_json::from_str(found.data().get("settings").unwrap_or("{}"))?;
+    let mut shared: crate::layout::SharedSettings =
+        api_json::from_str(found.data().get("settings").unwrap_or("{}"))?;
     if trireme_pki::renewal::add_names(&mut shared.names, names) {
         found.data_mut().insert("settings", api_json::to_string(&shared)?);
         client.update(&path, found.json()).await?;
@@ -238,9 +294,12 @@ pub fn issue_certificates(installation: &Installation) -> Result<()> {
     let (Installation { name, address, shared, .. }, authority) = (installation, authority()?);
     Keyring::open_or_generate(&tls("secrets.key"))?;
     let mut names = vec![name.clone(), address.to_string()];
-    names.extend(shared.names.iter().cloned().chain(shared.virtual_address.map(|it| it.to_string())));
+    names.extend(
+        shared.names.iter().cloned().chain(shared.virtual_address.map(|it| it.to_string())),
+    );
     // Pods reach the API at the first address of the Services' range.
-    let services = shared.service_cluster_ip_range.iter().filter_map(|range| range.parse::<IpNet>().ok());
+    let services =
+        shared.service_cluster_ip_range.iter().filter_map(|range| range.parse::<IpNet>().ok());
     names.extend(services.map(|range| nth(range.trunc(), 1).to_string()));
     authority.issue(&Subject::api_server(&names))?.write(&tls("apiserver"))?;
     authority.read_or_issue(&tls("peer"), &Subject::master(name))?;
@@ -255,14 +314,20 @@ fn write_kubeconfig(steps: &Steps, installation: &Installation) -> Result<()> {
     } else if path.exists() {
         return Ok(());
     }
-    let server =
-        SocketAddr::new(installation.shared.virtual_address.map_or(installation.address, Into::into), API_PORT);
-    steps.write(path, kubeconfig::with_files(&format!("https://{server}"), TLS).as_bytes(), 0o600).map(drop)
+    let server = SocketAddr::new(
+        installation.shared.virtual_address.map_or(installation.address, Into::into),
+        API_PORT,
+    );
+    steps
+        .write(path, kubeconfig::with_files(&format!("https://{server}"), TLS).as_bytes(), 0o600)
+        .map(drop)
 }
 
 /// Makes a link, unless something has its name.
 pub fn link(steps: &Steps, target: &Path, link: &str) -> Result<()> {
-    if fs::symlink_metadata(link).is_err() && steps.begin(format_args!("link {link} to {}", target.display())) {
+    if fs::symlink_metadata(link).is_err()
+        && steps.begin(format_args!("link {link} to {}", target.display()))
+    {
         fs::create_dir_all(Path::new(link).parent().unwrap_or(target))?;
         std::os::unix::fs::symlink(target, link).with_context(|| format!("creating {link}"))?;
     }
@@ -277,8 +342,13 @@ pub fn access(masters: Vec<String>) -> Result<api_kube::Options> {
 
 /// The same, for orders to the members.
 pub fn cluster_client(access: api_kube::Options) -> Result<api_client::Client> {
-    let tls = api_client::Tls { ca_pem: access.ca_pem, cert_pem: access.cert_pem, key_pem: access.key_pem };
-    let options = api_client::Options { masters: access.endpoints, tls: Some(tls), deadline: CALL_LIMIT };
+    let tls = api_client::Tls {
+        ca_pem: access.ca_pem,
+        cert_pem: access.cert_pem,
+        key_pem: access.key_pem,
+    };
+    let options =
+        api_client::Options { masters: access.endpoints, tls: Some(tls), deadline: CALL_LIMIT };
     let mut config = api_client::Config::from(options);
     config.uses_environment_proxy = false;
     Ok(config.connect()?)
@@ -289,7 +359,8 @@ pub fn registries(args: &Args) -> Result<Option<Vec<u8>>> {
     let default = Some(Path::new(K3S_REGISTRIES)).filter(|path| path.exists());
     let Some(path) = args.registries.as_deref().or(default) else { return Ok(None) };
     let text = fs::read(path).with_context(|| format!("reading {}", path.display()))?;
-    let place = || format!("{}{}", path.display(), trireme_process::config_file::whitespace_hint(&text));
+    let place =
+        || format!("{}{}", path.display(), trireme_process::config_file::whitespace_hint(&text));
     Registries::parse(&text).with_context(place)?;
     Ok(Some(text))
 }
@@ -300,13 +371,20 @@ async fn publish_settings(client: &Client, installation: &Installation) -> Resul
     let mut found = match client.get(&path).await {
         Err(error) if error.code() == 404 => {
             let shared = api_json::to_string(&installation.shared)?;
-            client.create(CONFIG_MAPS, &json!({"metadata": {"name": SHARED}, "data": {"settings": shared}})).await?;
+            client
+                .create(
+                    CONFIG_MAPS,
+                    &json!({"metadata": {"name": SHARED}, "data": {"settings": shared}}),
+                )
+                .await?;
             return Ok(());
         }
         found => ConfigMap::from_json(found?),
     };
-    let mut shared: crate::layout::SharedSettings = api_json::from_str(found.data().get("settings").unwrap_or("{}"))?;
-    let has_new_names = trireme_pki::renewal::add_names(&mut shared.names, &installation.shared.names);
+    let mut shared: crate::layout::SharedSettings =
+        api_json::from_str(found.data().get("settings").unwrap_or("{}"))?;
+    let has_new_names =
+        trireme_pki::renewal::add_names(&mut shared.names, &installation.shared.names);
     if has_new_names || shared.virtual_address != installation.shared.virtual_address {
         shared.virtual_address = installation.shared.virtual_address;
         found.data_mut().insert("settings", api_json::to_string(&shared)?);
@@ -325,8 +403,12 @@ async fn publish_registries(steps: &Steps, client: &Client, args: &Args) -> Resu
         found => Some(found?),
     };
     let exists = stored.is_some();
-    let mut secret = Secret::from_json(stored.unwrap_or_else(|| json!({"metadata": {"name": registries::SECRET}})));
-    let is_kept = exists && (args.registries.is_none() || secret.data().get(registries::KEY) == Some(encoded.as_str()));
+    let mut secret = Secret::from_json(
+        stored.unwrap_or_else(|| json!({"metadata": {"name": registries::SECRET}})),
+    );
+    let is_kept = exists
+        && (args.registries.is_none()
+            || secret.data().get(registries::KEY) == Some(encoded.as_str()));
     if is_kept || !steps.begin(format_args!("write the Secret {}", registries::SECRET)) {
         return Ok(());
     }
@@ -344,8 +426,12 @@ async fn print_join_commands(installation: &Installation) -> Result<()> {
     let (api, access) = (installation.api(), access(vec![installation.api().to_string()])?);
     let (cluster, token) = (cluster_client(access.clone())?, NodeToken::generate(&access.ca_pem)?);
     for _ in 0..2 {
-        let request = api_client::v1::CreateTokenRequest { ttl_s: TOKEN_TTL_S, ..Default::default() };
-        say!("  trireme install --join {api} --token {}", cluster.create_token(request).await?.token);
+        let request =
+            api_client::v1::CreateTokenRequest { ttl_s: TOKEN_TTL_S, ..Default::default() };
+        say!(
+            "  trireme install --join {api} --token {}",
+            cluster.create_token(request).await?.token
+        );
     }
     let expiration = api_types::time::rfc3339(now_us() + i64::from(TOKEN_TTL_S) * 1_000_000);
     Client::new(access)?.create(SECRETS, &token.secret(&expiration)).await?;
@@ -355,22 +441,33 @@ async fn print_join_commands(installation: &Installation) -> Result<()> {
 
 /// Says how to use the cluster, to add machines, and to keep backups.
 pub async fn print_next_steps(installation: &Installation) {
-    let is_default = fs::read_link(ROOT_KUBECONFIG).is_ok_and(|target| target == Path::new(kubeconfig::INSTALLED));
+    let is_default = fs::read_link(ROOT_KUBECONFIG)
+        .is_ok_and(|target| target == Path::new(kubeconfig::INSTALLED));
     say!("\nThe cluster serves. As root:\n");
     if !is_default {
         say!("  export KUBECONFIG={}", kubeconfig::INSTALLED);
     }
-    say!("  kubectl get nodes\n\nFor three masters, run one of these on each of two more machines within an hour:\n");
+    say!(
+        "  kubectl get nodes\n\nFor three masters, run one of these on each of two more machines within an hour:\n"
+    );
     if let Err(error) = print_join_commands(installation).await {
         say!("\nwarning: the cluster has refused a token: {error:#}\n");
     }
-    let backups =
-        installation.server_settings.get("backup-to").and_then(|it| it.last()).map_or(BACKUPS, String::as_str);
-    say!("`trireme cluster add` and `trireme cluster add-node` create more tokens. Backups go to {backups}.");
+    let backups = installation
+        .server_settings
+        .get("backup-to")
+        .and_then(|it| it.last())
+        .map_or(BACKUPS, String::as_str);
+    say!(
+        "`trireme cluster add` and `trireme cluster add-node` create more tokens. Backups go to {backups}."
+    );
     say!(
         "Keep them and the recovery key off this machine: `trireme install --restore` needs both. Save the key now:\n"
     );
     say!("  (umask 077; trireme snapshot recovery-key > recovery.key)");
     let volumes = installation.root_dir().join("local-volumes");
-    say!("\nBackups hold no volumes. Back up {} on each node with a tool such as restic.", volumes.display());
+    say!(
+        "\nBackups hold no volumes. Back up {} on each node with a tool such as restic.",
+        volumes.display()
+    );
 }

@@ -16,8 +16,8 @@ const START_LIMIT: Duration = Duration::from_mins(3);
 pub async fn move_out(work: impl AsyncFnOnce(String) -> Result<()>) -> Result<()> {
     ensure!(rustix::process::geteuid().is_root(), "run this as root");
     let installation = Installation::read()?.filter(|found| found.is_master);
-    let mut installation =
-        installation.context("--stop is for a master of `trireme install`, and this machine has none")?;
+    let mut installation = installation
+        .context("--stop is for a master of `trireme install`, and this machine has none")?;
     let (steps, was_active) = (Steps::new(false), units::is_active(units::MASTER));
     // An interrupted run may still be stopping the master. The check is repeated below.
     if was_active
@@ -43,7 +43,8 @@ pub async fn move_out(work: impl AsyncFnOnce(String) -> Result<()>) -> Result<()
 }
 
 async fn check_last(api: String) -> Result<()> {
-    let members = master::cluster_client(master::access(vec![api])?)?.cluster_status().await?.members;
+    let members =
+        master::cluster_client(master::access(vec![api])?)?.cluster_status().await?.members;
     let names: Vec<String> = members.into_iter().map(|member| member.name).collect();
     ensure!(
         names.len() == 1,

@@ -23,7 +23,12 @@ const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 /// How a Node's condition Ready reports a runtime without a CNI plugin. Its reason is the same for all causes, as with the kubelet.
 const NETWORK_NOT_READY: &str = "NetworkReady=false";
 
-pub async fn install(steps: &Steps, args: &Args, installation: &Installation, is_upgrade: bool) -> Result<()> {
+pub async fn install(
+    steps: &Steps,
+    args: &Args,
+    installation: &Installation,
+    is_upgrade: bool,
+) -> Result<()> {
     let start = Box::pin(start(steps, args, installation, is_upgrade));
     if steps.is_dry_run || !units::runs_a_replaced_binary(units::NODE) {
         return start.await;
@@ -31,7 +36,12 @@ pub async fn install(steps: &Steps, args: &Args, installation: &Installation, is
     server_network::without_dns_refusals(start).await
 }
 
-async fn start(steps: &Steps, args: &Args, installation: &Installation, is_upgrade: bool) -> Result<()> {
+async fn start(
+    steps: &Steps,
+    args: &Args,
+    installation: &Installation,
+    is_upgrade: bool,
+) -> Result<()> {
     let (tls_dir, name) = (installation.node_tls_dir(), &installation.name);
     if installation.is_master
         && CertifiedKey::read(&tls_dir.join(name)).is_err()
@@ -42,13 +52,15 @@ async fn start(steps: &Steps, args: &Args, installation: &Installation, is_upgra
         fs::write(tls_dir.join("ca.crt"), &authority.cert_pem)?;
         authority.issue(&Subject::node(name))?.write(&tls_dir.join(name))?;
     }
-    let token = if let Some(JoinToken::Node(token)) = &args.token { Some(token.to_string()) } else { None };
+    let token =
+        if let Some(JoinToken::Node(token)) = &args.token { Some(token.to_string()) } else { None };
     let text = match fs::read_to_string(NODE_SETTINGS).ok().filter(|_| installation.is_complete) {
         None => settings::file("agent", &settings::of_node(installation, token)),
         // A node that was removed comes back with a new token.
         Some(text) => token.map_or_else(|| text.clone(), |token| with_token(&text, &token)),
     };
-    let has_changed = units::write(steps, units::NODE, Path::new(NODE_SETTINGS), text.as_bytes(), 0o600)?;
+    let has_changed =
+        units::write(steps, units::NODE, Path::new(NODE_SETTINGS), text.as_bytes(), 0o600)?;
     let previous_agent = units::main_pid(units::NODE);
     let restarted_us = trireme_process::clock::now_us();
     units::start(steps, units::NODE, &runtime::unit_settings(), is_upgrade || has_changed)?;
@@ -57,7 +69,8 @@ async fn start(steps: &Steps, args: &Args, installation: &Installation, is_upgra
     }
     let client = Client::new(installation.node_access()?)?;
     let is_restarted = units::main_pid(units::NODE) != previous_agent;
-    let pod_network = installation.node_settings.get("pod-network").and_then(|values| values.last());
+    let pod_network =
+        installation.node_settings.get("pod-network").and_then(|values| values.last());
     let has_other_cni = pod_network.is_some_and(|mode| mode == "none");
     let takes_pods = async || {
         let node = Node::from_json(client.get(&format!("/api/v1/nodes/{name}")).await?);
@@ -79,10 +92,13 @@ async fn start(steps: &Steps, args: &Args, installation: &Installation, is_upgra
         Ok(())
     };
     unfinished::tolerate(
-        wait_until(args.timeout, takes_pods).await.map_err(|error| units::with_log(units::NODE, &error)),
+        wait_until(args.timeout, takes_pods)
+            .await
+            .map_err(|error| units::with_log(units::NODE, &error)),
     )?;
     if installation.is_master {
-        let labelled = wait_until(args.timeout, async || add_labels(steps, installation).await).await;
+        let labelled =
+            wait_until(args.timeout, async || add_labels(steps, installation).await).await;
         unfinished::tolerate(labelled.context("labelling the Node"))?;
     }
     Ok(())
@@ -93,8 +109,13 @@ async fn check_restarted_agent(client: &Client, name: &str, restarted_us: i64) -
     if let Some(problem) = server_network::restart_problem()? {
         bail!("the node's network does not work: {problem}");
     }
-    let lease = client.get(&format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}")).await?;
-    ensure!(Lease::of(&lease).spec().renew_time().us() >= Some(restarted_us), "the node has not renewed its Lease");
+    let lease = client
+        .get(&format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}"))
+        .await?;
+    ensure!(
+        Lease::of(&lease).spec().renew_time().us() >= Some(restarted_us),
+        "the node has not renewed its Lease"
+    );
     Ok(())
 }
 
@@ -103,11 +124,22 @@ async fn add_labels(steps: &Steps, installation: &Installation) -> Result<()> {
     let client = Client::new(master::access(vec![installation.api().to_string()])?)?;
     let path = format!("/api/v1/nodes/{}", installation.name);
     let mut node = Node::from_json(client.get(&path).await?);
-    let chosen = installation.node_settings.get("node-labels").into_iter().flatten().flat_map(|list| list.split(','));
-    let roles = chosen.filter_map(|label| label.split_once('=')).filter(|(key, _)| key.starts_with("node-role."));
+    let chosen = installation
+        .node_settings
+        .get("node-labels")
+        .into_iter()
+        .flatten()
+        .flat_map(|list| list.split(','));
+    let roles = chosen
+        .filter_map(|label| label.split_once('='))
+        .filter(|(key, _)| key.starts_with("node-role."));
     for (key, value) in roles.chain([(CONTROL_PLANE, "")]) {
-        if node.metadata().labels().get(key).is_none() && steps.begin(format_args!("label the Node with {key}")) {
-            node = Node::from_json(client.merge(&path, &json!({"metadata": {"labels": {key: value}}})).await?);
+        if node.metadata().labels().get(key).is_none()
+            && steps.begin(format_args!("label the Node with {key}"))
+        {
+            node = Node::from_json(
+                client.merge(&path, &json!({"metadata": {"labels": {key: value}}})).await?,
+            );
         }
     }
     Ok(())
@@ -117,8 +149,11 @@ fn with_token(settings: &str, token: &str) -> String {
     if settings.contains(token) {
         return settings.to_owned();
     }
-    let others: String =
-        settings.lines().filter(|line| !line.starts_with("token:")).flat_map(|line| [line, "\n"]).collect();
+    let others: String = settings
+        .lines()
+        .filter(|line| !line.starts_with("token:"))
+        .flat_map(|line| [line, "\n"])
+        .collect();
     format!("{others}token: \"{token}\"\n")
 }
 
@@ -126,8 +161,10 @@ impl Installation {
     /// The node's own access to the masters.
     pub fn node_access(&self) -> Result<Options> {
         let tls_dir = self.node_tls_dir();
-        let (ca_pem, pair) =
-            (fs::read_to_string(tls_dir.join("ca.crt"))?, CertifiedKey::read(&tls_dir.join(&self.name))?);
+        let (ca_pem, pair) = (
+            fs::read_to_string(tls_dir.join("ca.crt"))?,
+            CertifiedKey::read(&tls_dir.join(&self.name))?,
+        );
         let own = self.is_master.then(|| self.api().to_string());
         let masters = own.into_iter().chain(self.join.clone());
         let known = trireme_agent::known_masters::read(&tls_dir);

@@ -26,7 +26,10 @@ pub async fn check_token(args: &Args, name: &str, token: &NodeToken) -> Result<(
         return Ok(());
     }
     let trial = Box::pin(join::with_token(name, &args.join, &ca_pem, token, join::TTL_MIN_S));
-    tokio::time::timeout(args.timeout, trial).await.context("no master has signed a certificate (--timeout)")?.map(drop)
+    tokio::time::timeout(args.timeout, trial)
+        .await
+        .context("no master has signed a certificate (--timeout)")?
+        .map(drop)
 }
 
 /// Settles who has the Node of a master that has just joined, and could not look earlier. A master that replaces another locks that
@@ -65,7 +68,9 @@ pub async fn reissue_if_revoked(steps: &Steps, installation: &Installation) -> R
         && steps.begin("replace the node's certificate, which the cluster refuses");
     if is_due {
         let name = &installation.name;
-        master::authority()?.issue(&Subject::node(name))?.replace(&installation.node_tls_dir().join(name))?;
+        master::authority()?
+            .issue(&Subject::node(name))?
+            .replace(&installation.node_tls_dir().join(name))?;
     }
     Ok(is_due)
 }

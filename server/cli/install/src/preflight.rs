@@ -10,7 +10,9 @@ use clap::{Args as _, FromArgMatches};
 use trireme_process::config_errors::ConfigErrors;
 
 use crate::args::{Args, JoinToken};
-use crate::layout::{API_PORT, Installation, NODE_SETTINGS, PEER_PORT, SERVER_SETTINGS, Settings, SharedSettings};
+use crate::layout::{
+    API_PORT, Installation, NODE_SETTINGS, PEER_PORT, SERVER_SETTINGS, Settings, SharedSettings,
+};
 use crate::steps::{output, own_program};
 use crate::{master, node_identity, runtime, settings};
 
@@ -25,15 +27,19 @@ pub async fn check(args: &Args, changes_cluster: bool) -> Result<Installation> {
     ensure!(rustix::process::geteuid().is_root(), "run this as root");
     let earlier = Installation::read()?;
     if earlier.is_none()
-        && let Some(file) = [SERVER_SETTINGS, NODE_SETTINGS].into_iter().find(|file| Path::new(file).exists())
+        && let Some(file) =
+            [SERVER_SETTINGS, NODE_SETTINGS].into_iter().find(|file| Path::new(file).exists())
     {
         bail!("{file} belongs to a manual installation, which is left unchanged");
     }
     let mut errors = ConfigErrors::default();
     if !Path::new("/run/systemd/system").exists() {
-        errors.push("systemd does not run here: start `trireme server` and `trireme agent` in another way");
+        errors.push(
+            "systemd does not run here: start `trireme server` and `trireme agent` in another way",
+        );
     }
-    if !changes_cluster && let Some(earlier) = earlier.clone().filter(Installation::is_established) {
+    if !changes_cluster && let Some(earlier) = earlier.clone().filter(Installation::is_established)
+    {
         check_agreement(args, &earlier, &mut errors);
         return errors.into_result().map(|()| earlier);
     }
@@ -45,12 +51,20 @@ pub async fn check(args: &Args, changes_cluster: bool) -> Result<Installation> {
         && earlier.as_ref().is_some_and(|it| it.is_master != installation.is_master)
         && Path::new(NODE_SETTINGS).exists()
     {
-        errors.push("this machine has begun to join as a node: give --join and a token for nodes again");
+        errors.push(
+            "this machine has begun to join as a node: give --join and a token for nodes again",
+        );
     }
     let is_own = |directory: &PathBuf| {
-        earlier.as_ref().is_some_and(|it| it.directories().contains(directory) && !it.kept.contains(directory))
+        earlier
+            .as_ref()
+            .is_some_and(|it| it.directories().contains(directory) && !it.kept.contains(directory))
     };
-    installation.kept = installation.directories().into_iter().filter(|it| has_content(it) && !is_own(it)).collect();
+    installation.kept = installation
+        .directories()
+        .into_iter()
+        .filter(|it| has_content(it) && !is_own(it))
+        .collect();
     check_machine(args, &installation, earlier.is_none(), &mut errors).await;
     installation.packages = earlier.map(|earlier| earlier.packages).unwrap_or_default();
     errors.into_result().map(|()| installation)
@@ -72,7 +86,10 @@ fn choose(args: &Args) -> Result<Installation> {
     );
     let address = choose_address(args)?;
     let is_master = !matches!(args.token, Some(JoinToken::Node(_)));
-    ensure!(is_master || !args.no_node, "--no-node needs the token of a master, and this one is for nodes");
+    ensure!(
+        is_master || !args.no_node,
+        "--no-node needs the token of a master, and this one is for nodes"
+    );
     Ok(Installation {
         name: args.name.clone().unwrap_or_else(server_kubelet::hostname),
         address,
@@ -102,7 +119,9 @@ fn shared(args: &Args) -> SharedSettings {
 
 pub fn grouped(pairs: &[(String, String)]) -> Settings {
     let mut settings = Settings::new();
-    pairs.iter().for_each(|(key, value)| settings.entry(key.clone()).or_default().push(value.clone()));
+    pairs
+        .iter()
+        .for_each(|(key, value)| settings.entry(key.clone()).or_default().push(value.clone()));
     settings
 }
 
@@ -111,7 +130,9 @@ fn local_addresses() -> Vec<IpAddr> {
     let all = nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(|it| {
         let v4 = it.address?.as_sockaddr_in().map(|found| IpAddr::from(found.ip()));
         v4.or_else(|| {
-            Some(it.address?.as_sockaddr_in6()?.ip()).filter(|ip| !ip.is_unicast_link_local()).map(Into::into)
+            Some(it.address?.as_sockaddr_in6()?.ip())
+                .filter(|ip| !ip.is_unicast_link_local())
+                .map(Into::into)
         })
     });
     all.filter(|address| !address.is_loopback()).collect()
@@ -126,11 +147,14 @@ fn check_agreement(args: &Args, earlier: &Installation, errors: &mut ConfigError
         ("--no-node", args.no_node && earlier.is_node),
         (
             "the role of --token",
-            args.token.as_ref().is_some_and(|it| matches!(it, JoinToken::Master(_)) != earlier.is_master),
+            args.token
+                .as_ref()
+                .is_some_and(|it| matches!(it, JoinToken::Master(_)) != earlier.is_master),
         ),
         (
             "--virtual-address",
-            given.virtual_address.is_some() && given.virtual_address != earlier.shared.virtual_address,
+            given.virtual_address.is_some()
+                && given.virtual_address != earlier.shared.virtual_address,
         ),
         ("--cluster-cidr", differs(&given.cluster_cidr, &earlier.shared.cluster_cidr)),
         (
@@ -140,7 +164,9 @@ fn check_agreement(args: &Args, earlier: &Installation, errors: &mut ConfigError
         ("--replace-kubelet", args.replace_kubelet && earlier.kubelet_kubeconfig.is_none()),
     ];
     for (flag, _) in conflicts.into_iter().filter(|(_, is_conflict)| *is_conflict) {
-        errors.push(format!("{flag} differs from this machine's installation, and this command cannot change it"));
+        errors.push(format!(
+            "{flag} differs from this machine's installation, and this command cannot change it"
+        ));
     }
 }
 
@@ -154,9 +180,14 @@ async fn check_choices(args: &Args, installation: &Installation, errors: &mut Co
     if address.is_unspecified() || UdpSocket::bind((*address, 0)).is_err() {
         errors.push(format!("--address {address} is not this machine's"));
     }
-    for key in server_settings.keys().chain(node_settings.keys()).filter(|key| settings::FIXED.contains(&key.as_str()))
+    for key in server_settings
+        .keys()
+        .chain(node_settings.keys())
+        .filter(|key| settings::FIXED.contains(&key.as_str()))
     {
-        errors.push(format!("the setting {key} is derived from other flags of `trireme install`, and cannot be set"));
+        errors.push(format!(
+            "the setting {key} is derived from other flags of `trireme install`, and cannot be set"
+        ));
     }
     let files = [
         installation.is_master.then(|| ("server", settings::of_master(installation, "new"))),
@@ -178,17 +209,25 @@ async fn check_choices(args: &Args, installation: &Installation, errors: &mut Co
     }
     match &args.token {
         Some(JoinToken::Master(token)) => _ = errors.collect(token.authority(&args.join).await),
-        Some(JoinToken::Node(token)) => _ = errors.collect(node_identity::check_token(args, name, token).await),
+        Some(JoinToken::Node(token)) => {
+            _ = errors.collect(node_identity::check_token(args, name, token).await)
+        }
         None => {
             errors.collect(master::registries(args));
             let ranges = [
                 ("--cluster-cidr", &args.cluster_cidr, DEFAULT_POD_RANGE),
-                ("--service-cluster-ip-range", &args.service_cluster_ip_range, DEFAULT_SERVICE_RANGE),
+                (
+                    "--service-cluster-ip-range",
+                    &args.service_cluster_ip_range,
+                    DEFAULT_SERVICE_RANGE,
+                ),
             ];
             for (flag, chosen, default) in ranges {
                 let mut ranges = chosen.iter().copied().chain(chosen.is_empty().then_some(default));
                 if let Some(range) = ranges.find(|range| range.contains(address)) {
-                    errors.push(format!("this machine's address {address} is in {range}: choose another {flag}"));
+                    errors.push(format!(
+                        "this machine's address {address} is in {range}: choose another {flag}"
+                    ));
                 }
             }
         }
@@ -200,23 +239,39 @@ pub fn check_settings(command: &str, settings: &Settings, errors: &mut ConfigErr
     let mut file = tempfile::NamedTempFile::new()?;
     file.write_all(settings::file(command, settings).as_bytes())?;
     let path = file.path().display().to_string();
-    let Err(error) = output(&[&own_program(), "config", "show", command, &format!("--config={path}")]) else {
+    let Err(error) =
+        output(&[&own_program(), "config", "show", command, &format!("--config={path}")])
+    else {
         return Ok(());
     };
     let (said, place) = (error.to_string(), format!("{path}: line "));
-    let faults: Vec<&str> =
-        said.lines().filter_map(|line| Some(line.split_once(&place)?.1.split_once(": ")?.1)).collect();
+    let faults: Vec<&str> = said
+        .lines()
+        .filter_map(|line| Some(line.split_once(&place)?.1.split_once(": ")?.1))
+        .collect();
     for fault in &faults {
-        errors.push(format!("a setting of `trireme {command}`: {}", fault.trim_end_matches(" (file)")));
+        errors.push(format!(
+            "a setting of `trireme {command}`: {}",
+            fault.trim_end_matches(" (file)")
+        ));
     }
     if faults.is_empty() { Err(error) } else { Ok(()) }
 }
 
 pub fn has_content(directory: &Path) -> bool {
-    std::fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| entry.file_name() != "lost+found")
+    std::fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .any(|entry| entry.file_name() != "lost+found")
 }
 
-async fn check_machine(args: &Args, installation: &Installation, is_new: bool, errors: &mut ConfigErrors) {
+async fn check_machine(
+    args: &Args,
+    installation: &Installation,
+    is_new: bool,
+    errors: &mut ConfigErrors,
+) {
     if trireme_process::clock::now_us() / 1_000_000 < CLOCK_MIN_S {
         errors.push("the clock is not set: timedatectl set-ntp true");
     }
@@ -226,7 +281,9 @@ async fn check_machine(args: &Args, installation: &Installation, is_new: bool, e
         directories.push((installation.data_dir(), ""));
     }
     if installation.is_node {
-        ports.extend((!installation.node_settings.contains_key("kubelet-port")).then_some(KUBELET_PORT));
+        ports.extend(
+            (!installation.node_settings.contains_key("kubelet-port")).then_some(KUBELET_PORT),
+        );
         directories.push((installation.root_dir(), "pods"));
         errors.collect(runtime::check(args, installation));
         // Minimal images lack it, and the node would be ready all the same.
@@ -234,26 +291,42 @@ async fn check_machine(args: &Args, installation: &Installation, is_new: bool, e
             errors.push("containerd starts no pod without /etc/hosts: echo '127.0.0.1 localhost' >/etc/hosts");
         }
         let keys = ["root-dir", "container-runtime-endpoint"];
-        let given = keys
-            .into_iter()
-            .filter_map(|key| Some(format!("--{key}={}", installation.node_settings.get(key)?.last()?)));
-        let line = server_kubelet::Flags::augment_args(clap::Command::new("agent").no_binary_name(true));
-        if let Ok(flags) =
-            line.try_get_matches_from(given).and_then(|found| server_kubelet::Flags::from_arg_matches(&found))
+        let given = keys.into_iter().filter_map(|key| {
+            Some(format!("--{key}={}", installation.node_settings.get(key)?.last()?))
+        });
+        let line =
+            server_kubelet::Flags::augment_args(clap::Command::new("agent").no_binary_name(true));
+        if let Ok(flags) = line
+            .try_get_matches_from(given)
+            .and_then(|found| server_kubelet::Flags::from_arg_matches(&found))
         {
-            server_kubelet::machine_problems(&flags).await.into_iter().for_each(|problem| errors.push(problem));
+            server_kubelet::machine_problems(&flags)
+                .await
+                .into_iter()
+                .for_each(|problem| errors.push(problem));
         }
     }
-    for port in ports.into_iter().filter(|port| is_new && TcpListener::bind((Ipv4Addr::UNSPECIFIED, *port)).is_err()) {
-        errors.push(format!("port {port} is taken, perhaps by another Kubernetes: `ss -ltnp` shows by which process"));
+    for port in ports
+        .into_iter()
+        .filter(|port| is_new && TcpListener::bind((Ipv4Addr::UNSPECIFIED, *port)).is_err())
+    {
+        errors.push(format!(
+            "port {port} is taken, perhaps by another Kubernetes: `ss -ltnp` shows by which process"
+        ));
     }
     for (directory, sign_of_use) in directories {
         if installation.kept.contains(&directory) && has_content(&directory.join(sign_of_use)) {
-            errors.push(format!("{} is not empty: move it away", directory.join(sign_of_use).display()));
+            errors.push(format!(
+                "{} is not empty: move it away",
+                directory.join(sign_of_use).display()
+            ));
         }
         let disk = directory.ancestors().find_map(|it| rustix::fs::statvfs(it).ok());
         if !directory.is_absolute() || directory.components().count() < 3 {
-            errors.push(format!("{} must be an absolute path, in a directory of its own", directory.display()));
+            errors.push(format!(
+                "{} must be an absolute path, in a directory of its own",
+                directory.display()
+            ));
         } else if disk.is_some_and(|disk| disk.f_bavail * disk.f_frsize < FREE_BYTES_MIN) {
             errors.push(format!("the disk of {} has less than 1 GiB free", directory.display()));
         }

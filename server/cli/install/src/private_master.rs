@@ -12,14 +12,35 @@ use crate::master;
 use crate::steps::wait_until;
 
 /// Runs `work` with the address of its API, as soon as that serves. The master is killed afterwards, which loses nothing.
-pub async fn run(settings: &str, limit: Duration, work: impl AsyncFnOnce(String) -> Result<()>) -> Result<()> {
-    let ports = [TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?, TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?];
+pub async fn run(
+    settings: &str,
+    limit: Duration,
+    work: impl AsyncFnOnce(String) -> Result<()>,
+) -> Result<()> {
+    let ports = [
+        TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?,
+        TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?,
+    ];
     let (api, peer) = (ports[0].local_addr()?.to_string(), ports[1].local_addr()?);
     drop(ports);
     let log = tempfile::NamedTempFile::new()?;
     let mut process = Command::new("setpriv")
-        .args(["--reuid", USER, "--regid", USER, "--init-groups", "--pdeathsig=KILL", "--reset-env", BINARY, "server"])
-        .args([format!("--config={settings}"), format!("--api-listen={api}"), format!("--peer-listen={peer}")])
+        .args([
+            "--reuid",
+            USER,
+            "--regid",
+            USER,
+            "--init-groups",
+            "--pdeathsig=KILL",
+            "--reset-env",
+            BINARY,
+            "server",
+        ])
+        .args([
+            format!("--config={settings}"),
+            format!("--api-listen={api}"),
+            format!("--peer-listen={peer}"),
+        ])
         .args(["--controllers=", "--scheduler=false"])
         .current_dir("/")
         .stdin(Stdio::null())
@@ -29,16 +50,19 @@ pub async fn run(settings: &str, limit: Duration, work: impl AsyncFnOnce(String)
         .spawn()
         .context("running setpriv")?;
     let client = api_kube::Client::new(master::access(vec![api.clone()])?)?;
-    let serves = wait_until(limit, async || Ok(client.get("/api/v1/namespaces/kube-system").await.map(drop)?));
+    let serves = wait_until(limit, async || {
+        Ok(client.get("/api/v1/namespaces/kube-system").await.map(drop)?)
+    });
     let started = tokio::select! {
         served = serves => served,
         _ = process.wait() => Err(anyhow!("the master has exited")),
     };
     let done = match started {
         Ok(()) => work(api).await,
-        Err(error) => {
-            Err(anyhow!("{error:#}:\n{}", std::fs::read_to_string(log.path()).unwrap_or_default().trim_end()))
-        }
+        Err(error) => Err(anyhow!(
+            "{error:#}:\n{}",
+            std::fs::read_to_string(log.path()).unwrap_or_default().trim_end()
+        )),
     };
     // An error: it has ended by itself.
     let _ = process.kill().await;

@@ -22,7 +22,10 @@ const APT_LOCK_WAIT: &str = "--option=DPkg::Lock::Timeout=600";
 
 /// How a package manager installs, and how it removes packages that no other needs.
 const MANAGERS: [(&[&str], &[&str]); 3] = [
-    (&["apt-get", "install", "--yes", "--no-install-recommends", APT_LOCK_WAIT], &["dpkg", "--purge"]),
+    (
+        &["apt-get", "install", "--yes", "--no-install-recommends", APT_LOCK_WAIT],
+        &["dpkg", "--purge"],
+    ),
     (&["dnf", "install", "--assumeyes"], &["rpm", "--erase"]),
     (&["zypper", "--non-interactive", "install"], &["rpm", "--erase"]),
 ];
@@ -40,23 +43,35 @@ pub fn search_path() -> Option<String> {
 /// The lines of the node's unit for such a runtime. They change with each copy, so that the node is restarted.
 pub fn unit_settings() -> String {
     let copied_s = fs::metadata(own_dir().join("bin")).map_or(0, |directory| directory.mtime());
-    search_path().map(|path| format!("# Copied at {copied_s}.\nEnvironment=PATH={path}\n")).unwrap_or_default()
+    search_path()
+        .map(|path| format!("# Copied at {copied_s}.\nEnvironment=PATH={path}\n"))
+        .unwrap_or_default()
 }
 
 /// The program that the node would run. `su` leaves the administrator's directories out of `PATH`.
 fn find(name: &str) -> Option<PathBuf> {
     let system = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"].map(PathBuf::from);
-    [own_dir().join("bin")].into_iter().chain(system).map(|place| place.join(name)).find(|file| file.is_file())
+    [own_dir().join("bin")]
+        .into_iter()
+        .chain(system)
+        .map(|place| place.join(name))
+        .find(|file| file.is_file())
 }
 
 impl Installation {
     /// The programs that the node lacks, each with its package.
     pub fn missing_programs(&self) -> Vec<(&'static str, &'static str)> {
-        let count = if self.node_settings.contains_key("container-runtime-endpoint") { 1 } else { PROGRAMS.len() };
+        let count = if self.node_settings.contains_key("container-runtime-endpoint") {
+            1
+        } else {
+            PROGRAMS.len()
+        };
         let is_suse = manager().is_some_and(|(install, _)| install[0] == "zypper");
         let missing = PROGRAMS.into_iter().take(count).filter(|(name, _)| find(name).is_none());
         missing
-            .map(|(name, package)| (name, if is_suse && name == "ctr" { "containerd-ctr" } else { package }))
+            .map(|(name, package)| {
+                (name, if is_suse && name == "ctr" { "containerd-ctr" } else { package })
+            })
             .collect()
     }
 }
@@ -66,44 +81,69 @@ fn manager() -> Option<(&'static [&'static str], &'static [&'static str])> {
 }
 
 pub fn check(args: &Args, installation: &Installation) -> Result<()> {
-    let mut names: Vec<&str> = installation.missing_programs().into_iter().map(|(name, _)| name).collect();
+    let mut names: Vec<&str> =
+        installation.missing_programs().into_iter().map(|(name, _)| name).collect();
     match &args.runtime_dir {
         Some(directory) => {
             names.retain(|name| !directory.join("bin").join(name).is_file());
             ensure!(names.is_empty(), "{}/bin lacks {}", directory.display(), names.join(", "));
         }
-        None => ensure!(names.is_empty() || manager().is_some(), "install {}, or give --runtime-dir", names.join(", ")),
+        None => ensure!(
+            names.is_empty() || manager().is_some(),
+            "install {}, or give --runtime-dir",
+            names.join(", ")
+        ),
     }
-    let given = args.runtime_dir.as_ref().map(|directory| directory.join("bin/nft")).filter(|file| file.is_file());
+    let given = args
+        .runtime_dir
+        .as_ref()
+        .map(|directory| directory.join("bin/nft"))
+        .filter(|file| file.is_file());
     given.or_else(|| find("nft")).map_or(Ok(()), |nft| check_nft(&nft))
 }
 
 fn check_nft(program: &Path) -> Result<()> {
     let said = output(&[&program.to_string_lossy(), "--version"])?;
-    let numbers = said.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse::<u32>().ok());
+    let numbers =
+        said.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse::<u32>().ok());
     let least = NFT_MIN.map(|number| number.to_string()).join(".");
-    ensure!(numbers.ge(NFT_MIN), "{} is too old: install nft {least} or later, or give --runtime-dir", said.trim());
+    ensure!(
+        numbers.ge(NFT_MIN),
+        "{} is too old: install nft {least} or later, or give --runtime-dir",
+        said.trim()
+    );
     Ok(())
 }
 
 /// Copies `--runtime-dir`, unless its programs are in place.
 fn copy(steps: &Steps, directory: &Path) -> Result<()> {
     let mut programs = fs::read_dir(directory.join("bin")).into_iter().flatten().flatten();
-    if programs.all(|it| fs::read(it.path()).ok() == fs::read(own_dir().join("bin").join(it.file_name())).ok()) {
+    if programs.all(|it| {
+        fs::read(it.path()).ok() == fs::read(own_dir().join("bin").join(it.file_name())).ok()
+    }) {
         return Ok(());
     }
     let from = format!("{}/.", std::path::absolute(directory)?.display());
     let to = own_dir().display().to_string();
     steps.run(&["mkdir", "-p", &to])?;
     // A running program cannot be overwritten.
-    steps.run(&["cp", "--recursive", "--preserve=mode", "--remove-destination", "--no-target-directory", &from, &to])
+    steps.run(&[
+        "cp",
+        "--recursive",
+        "--preserve=mode",
+        "--remove-destination",
+        "--no-target-directory",
+        &from,
+        &to,
+    ])
 }
 
 pub fn install(steps: &Steps, args: &Args, installation: &mut Installation) -> Result<()> {
     if let Some(directory) = &args.runtime_dir {
         return copy(steps, directory);
     }
-    let mut packages: Vec<&str> = installation.missing_programs().into_iter().map(|(_, package)| package).collect();
+    let mut packages: Vec<&str> =
+        installation.missing_programs().into_iter().map(|(_, package)| package).collect();
     packages.dedup();
     if packages.is_empty() {
         return Ok(());
@@ -116,12 +156,18 @@ pub fn install(steps: &Steps, args: &Args, installation: &mut Installation) -> R
         _ => Err(error),
     });
     // RHEL and its rebuilds have no containerd.
-    installed.with_context(|| format!("install {} in another way, or give --runtime-dir", packages.join(", ")))?;
+    installed.with_context(|| {
+        format!("install {} in another way, or give --runtime-dir", packages.join(", "))
+    })?;
     installation.packages.extend(packages.iter().map(|package| (*package).to_owned()));
     steps.save(installation)?;
     find("nft").map_or(Ok(()), |nft| check_nft(&nft))?;
     // The agent runs a containerd of its own.
-    if packages.contains(&"containerd") { steps.run(&["systemctl", "disable", "--now", "containerd"]) } else { Ok(()) }
+    if packages.contains(&"containerd") {
+        steps.run(&["systemctl", "disable", "--now", "containerd"])
+    } else {
+        Ok(())
+    }
 }
 
 /// Fails, and removes none, when another package has come to need one of them.

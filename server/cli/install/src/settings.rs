@@ -30,7 +30,8 @@ pub const FIXED: [&str; 17] = [
 /// `cluster_id` counts for a first master.
 pub fn of_master(installation: &Installation, cluster_id: &str) -> Settings {
     let Installation { name, address, join, shared, .. } = installation;
-    let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let any: IpAddr =
+        if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let (api, peer) = (installation.api(), SocketAddr::new(*address, PEER_PORT));
     let mut all = vec![
         ("name", vec![name.clone()]),
@@ -45,9 +46,13 @@ pub fn of_master(installation: &Installation, cluster_id: &str) -> Settings {
         ("service-cluster-ip-range", shared.service_cluster_ip_range.clone()),
     ];
     if join.is_empty() {
-        all.extend([("cluster-id", vec![cluster_id.to_owned()]), ("member", vec![format!("1={name},{peer},{api}")])]);
+        all.extend([
+            ("cluster-id", vec![cluster_id.to_owned()]),
+            ("member", vec![format!("1={name},{peer},{api}")]),
+        ]);
     } else {
-        let advertised = [("advertise-api", vec![api.to_string()]), ("advertise-peer", vec![peer.to_string()])];
+        let advertised =
+            [("advertise-api", vec![api.to_string()]), ("advertise-peer", vec![peer.to_string()])];
         all.extend(advertised.into_iter().chain([("join", join.clone())]));
     }
     merged(all, &installation.server_settings)
@@ -55,7 +60,11 @@ pub fn of_master(installation: &Installation, cluster_id: &str) -> Settings {
 
 /// The node learns of the other masters by itself.
 pub fn of_node(installation: &Installation, token: Option<String>) -> Settings {
-    let api = if installation.is_master { vec![installation.api().to_string()] } else { installation.join.clone() };
+    let api = if installation.is_master {
+        vec![installation.api().to_string()]
+    } else {
+        installation.join.clone()
+    };
     let all = vec![
         ("node", vec![installation.name.clone()]),
         ("node-ip", vec![installation.address.to_string()]),
@@ -73,14 +82,18 @@ fn merged(own: Vec<(&str, Vec<String>)>, chosen: &Settings) -> Settings {
 
 /// YAML. Every value is a JSON string, so no text becomes a key or a comment.
 pub fn file(command: &str, settings: &Settings) -> String {
-    let mut text = format!("# Every key is a flag of `trireme {command}`. Restart the unit after a change.\n");
+    let mut text =
+        format!("# Every key is a flag of `trireme {command}`. Restart the unit after a change.\n");
     text.extend(settings.iter().map(|(key, values)| line(key, values)));
     text
 }
 
 /// One setting of such a file.
 pub fn line(key: &str, values: &[String]) -> String {
-    let value =
-        if let [one] = values { Value::from(one.as_str()) } else { values.iter().map(String::as_str).collect() };
+    let value = if let [one] = values {
+        Value::from(one.as_str())
+    } else {
+        values.iter().map(String::as_str).collect()
+    };
     format!("{key}: {value}\n")
 }

@@ -24,14 +24,18 @@ pub fn replace(steps: &Steps, file: &str, text: &str) -> Result<()> {
 pub fn parse(text: &str) -> Result<Settings> {
     let read = yaml::read(text.as_bytes(), PlainScalars::Text).map_err(anyhow::Error::msg)?;
     let mut settings = Settings::new();
-    for (key, value) in read.value.as_object().context("it must be a mapping of settings to values")?.iter() {
+    for (key, value) in
+        read.value.as_object().context("it must be a mapping of settings to values")?.iter()
+    {
         let items = match value {
             Value::Null => &[],
             Value::Array(items) => items.as_slice(),
             one => std::slice::from_ref(one),
         };
         for item in items {
-            let word = item.as_str().with_context(|| format!("{key} must be a word, a number or a list of them"))?;
+            let word = item
+                .as_str()
+                .with_context(|| format!("{key} must be a word, a number or a list of them"))?;
             settings.entry(key.to_string()).or_default().push(word.to_owned());
         }
     }
@@ -53,7 +57,10 @@ pub fn edit(text: &str, changes: &Settings) -> Result<String> {
             expected.insert(key.clone(), values.clone());
         }
     }
-    ensure!(parse(&text).ok() == Some(expected), "it cannot be edited: each key must be a word at the start of a line");
+    ensure!(
+        parse(&text).ok() == Some(expected),
+        "it cannot be edited: each key must be a word at the start of a line"
+    );
     Ok(text)
 }
 
@@ -63,7 +70,12 @@ fn without(text: &str, key: &str) -> String {
     for line in text.lines() {
         let is_comment = line.trim_start().starts_with('#') || line.trim().is_empty();
         if !is_comment && !line.starts_with([' ', '-', ']']) {
-            is_within = line.split(':').next().unwrap_or_default().trim_matches([' ', '"', '\'', '\u{feff}']) == key;
+            is_within = line
+                .split(':')
+                .next()
+                .unwrap_or_default()
+                .trim_matches([' ', '"', '\'', '\u{feff}'])
+                == key;
         }
         if is_comment || !is_within {
             kept.extend([line, "\n"]);
@@ -79,11 +91,22 @@ mod tests {
     #[test]
     fn an_edit_keeps_other_keys_and_comments() {
         let change = |text: &str, values: &[&str]| {
-            edit(text, &Settings::from([("a".to_owned(), values.iter().map(|it| (*it).to_owned()).collect())])).ok()
+            edit(
+                text,
+                &Settings::from([(
+                    "a".to_owned(),
+                    values.iter().map(|it| (*it).to_owned()).collect(),
+                )]),
+            )
+            .ok()
         };
         for (text, values, expected) in [
             ("a: 1 # same", &["1"][..], Some("a: 1 # same")),
-            ("# why\na:\n- 1\n# and\n- 2\nab: 3", &["x # y"], Some("# why\n# and\nab: 3\na: \"x # y\"\n")),
+            (
+                "# why\na:\n- 1\n# and\n- 2\nab: 3",
+                &["x # y"],
+                Some("# why\n# and\nab: 3\na: \"x # y\"\n"),
+            ),
             ("---\r\n'a' : [\r\n 1\r\n]\r\nb: 2\r\n", &[], Some("---\nb: 2\n")),
             ("b: 2", &["", "c: d"], Some("b: 2\na: [\"\",\"c: d\"]\n")),
             ("{a: 1, b: 2}", &["3"], None),

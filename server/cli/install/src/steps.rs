@@ -42,7 +42,11 @@ impl Steps {
     }
 
     pub fn run(&self, command: &[&str]) -> Result<()> {
-        if self.begin(format_args!("run {}", command.join(" "))) { output(command).map(drop) } else { Ok(()) }
+        if self.begin(format_args!("run {}", command.join(" "))) {
+            output(command).map(drop)
+        } else {
+            Ok(())
+        }
     }
 
     /// Gives a file this content, and returns whether it had another.
@@ -69,7 +73,9 @@ fn replace(path: &Path, content: &[u8], mode: u32) -> Result<()> {
     let directory = path.parent().context("no directory")?;
     let missing: Vec<&Path> = directory.ancestors().take_while(|it| !it.exists()).collect();
     fs::create_dir_all(directory)?;
-    missing.into_iter().try_for_each(|made| fs::set_permissions(made, Permissions::from_mode(0o755)))?;
+    missing
+        .into_iter()
+        .try_for_each(|made| fs::set_permissions(made, Permissions::from_mode(0o755)))?;
     for entry in fs::read_dir(directory)?.flatten().filter(is_abandoned) {
         // Another command may remove it at the same time.
         let _ = fs::remove_file(entry.path());
@@ -86,7 +92,8 @@ fn replace(path: &Path, content: &[u8], mode: u32) -> Result<()> {
 /// Whether this is the temporary file of a command that was killed.
 pub fn is_abandoned(entry: &fs::DirEntry) -> bool {
     let name = entry.file_name();
-    let writer = name.to_str().and_then(|name| name.strip_prefix(TEMPORARY_PREFIX)?.split_once('-'));
+    let writer =
+        name.to_str().and_then(|name| name.strip_prefix(TEMPORARY_PREFIX)?.split_once('-'));
     writer.is_some_and(|(pid, _)| !Path::new("/proc").join(pid).exists())
 }
 
@@ -99,12 +106,23 @@ pub fn own_program() -> String {
 pub fn output(line: &[&str]) -> Result<String> {
     let (program, arguments) = line.split_first().context("no program")?;
     let mut command = Command::new(program);
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TRIREME_")) {
+    for (name, _) in
+        std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TRIREME_"))
+    {
         command.env_remove(name);
     }
-    let done = command.args(arguments).env("DEBIAN_FRONTEND", "noninteractive").stdin(Stdio::null()).output();
+    let done = command
+        .args(arguments)
+        .env("DEBIAN_FRONTEND", "noninteractive")
+        .stdin(Stdio::null())
+        .output();
     let done = done.with_context(|| format!("running {program}"))?;
-    ensure!(done.status.success(), "{} failed: {}", line.join(" "), String::from_utf8_lossy(&done.stderr).trim());
+    ensure!(
+        done.status.success(),
+        "{} failed: {}",
+        line.join(" "),
+        String::from_utf8_lossy(&done.stderr).trim()
+    );
     Ok(String::from_utf8_lossy(&done.stdout).into_owned())
 }
 
@@ -137,8 +155,8 @@ mod tests {
     #[test]
     fn a_write_removes_only_temporary_files_of_dead_commands() {
         let directory = tempfile::tempdir().unwrap();
-        let files =
-            [u32::MAX, std::process::id()].map(|pid| directory.path().join(format!("{TEMPORARY_PREFIX}{pid}-x")));
+        let files = [u32::MAX, std::process::id()]
+            .map(|pid| directory.path().join(format!("{TEMPORARY_PREFIX}{pid}-x")));
         for file in &files {
             fs::write(file, "").unwrap();
         }

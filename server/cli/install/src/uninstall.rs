@@ -13,8 +13,8 @@ use trireme_process::confirmation::Confirmation;
 use trireme_process::say;
 
 use crate::layout::{
-    BACKUPS, BINARY, ETC, Installation, KUBECTL_PLUGIN, LIB, NODE_SETTINGS, RECORD, ROOT_KUBECONFIG, SERVER_SETTINGS,
-    TLS, UPGRADE_KEY, USER,
+    BACKUPS, BINARY, ETC, Installation, KUBECTL_PLUGIN, LIB, NODE_SETTINGS, RECORD,
+    ROOT_KUBECONFIG, SERVER_SETTINGS, TLS, UPGRADE_KEY, USER,
 };
 use crate::steps::{Steps, output, own_program};
 use crate::{master, preflight, runtime, units};
@@ -42,8 +42,8 @@ pub struct Args {
 pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
         ensure!(rustix::process::geteuid().is_root(), "run this as root");
-        let mut installation =
-            Installation::read()?.context("`trireme install` has installed nothing on this machine")?;
+        let mut installation = Installation::read()?
+            .context("`trireme install` has installed nothing on this machine")?;
         if !args.dry_run && !args.keep_data {
             args.confirmation.ask(&describe_loss(&installation))?;
         }
@@ -60,9 +60,17 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         }
         };
         // First, for the cluster may refuse: without this master's data it could lose its quorum.
-        if installation.is_master && installation.is_complete && !installation.has_left && !args.keep_data {
-            let advice =
-                || format!("this master is still a member (on another: trireme cluster remove {})", installation.name);
+        if installation.is_master
+            && installation.is_complete
+            && !installation.has_left
+            && !args.keep_data
+        {
+            let advice = || {
+                format!(
+                    "this master is still a member (on another: trireme cluster remove {})",
+                    installation.name
+                )
+            };
             tolerate(leave(&steps, &installation).await.with_context(advice))?;
             installation.has_left = true;
             steps.save(&installation)?;
@@ -70,7 +78,9 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         stop(&steps, units::UPGRADE_TRIGGER)?;
         stop(&steps, units::UPGRADE)?;
         stop(&steps, units::NODE)?;
-        if units::path(units::NODE).exists() && steps.begin("remove containers, mounts, cgroups, links and rules") {
+        if units::path(units::NODE).exists()
+            && steps.begin("remove containers, mounts, cgroups, links and rules")
+        {
             tolerate(clean_up_node())?;
         }
         // Now, so that a repeated run does not clean up without a runtime.
@@ -84,20 +94,31 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         steps.save(&installation)?;
         let backups = backup_directories(&installation);
         // The next user with its id could read the backups.
-        if installation.is_master && output(&["id", USER]).is_ok() && !args.keep_data && backups.is_empty() {
+        if installation.is_master
+            && output(&["id", USER]).is_ok()
+            && !args.keep_data
+            && backups.is_empty()
+        {
             steps.run(&["/usr/sbin/userdel", USER])?;
         }
-        paths(&installation, args.keep_data).iter().try_for_each(|path| remove_except(&steps, path, &backups))?;
+        paths(&installation, args.keep_data)
+            .iter()
+            .try_for_each(|path| remove_except(&steps, path, &backups))?;
         if !args.dry_run {
             // Gone only if nothing else is in it.
             let _ = Path::new(ROOT_KUBECONFIG).parent().map(fs::remove_dir);
         }
         steps.run(&["systemctl", "daemon-reload"])?;
         for directory in backups {
-            say!("The backups in {} stay, and so does their owner, the user {USER}.", directory.display());
+            say!(
+                "The backups in {} stay, and so does their owner, the user {USER}.",
+                directory.display()
+            );
         }
         if installation.kubelet_kubeconfig.is_some() && !args.keep_data {
-            say!("The node stays in its cluster. To give it back to the kubelet: systemctl enable --now kubelet");
+            say!(
+                "The node stays in its cluster. To give it back to the kubelet: systemctl enable --now kubelet"
+            );
         } else if !installation.is_master && installation.is_complete && !args.keep_data {
             let Installation { name, address, .. } = &installation;
             say!(
@@ -110,7 +131,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
 
 /// What is about to be deleted and cannot be made again.
 fn describe_loss(installation: &Installation) -> String {
-    let volumes = fs::read_dir(installation.root_dir().join("local-volumes")).into_iter().flatten().flatten();
+    let volumes =
+        fs::read_dir(installation.root_dir().join("local-volumes")).into_iter().flatten().flatten();
     let others = [
         (installation.data_dir(), "the cluster's objects, unless another master has them"),
         (TLS.into(), "the CA, and the key that decrypts Secrets, also in backups"),
@@ -118,7 +140,8 @@ fn describe_loss(installation: &Installation) -> String {
         (ETC.into(), "settings and manifests"),
     ];
     let deleted = paths(installation, false);
-    let mut text = format!("This stops the pods of {}, and permanently deletes:\n", installation.name);
+    let mut text =
+        format!("This stops the pods of {}, and permanently deletes:\n", installation.name);
     for (path, what) in volumes.map(|volume| (volume.path(), "a volume's data")).chain(others) {
         if path.exists() && deleted.iter().any(|directory| path.starts_with(directory)) {
             text.push_str(&format!("  {}: {what}\n", path.display()));
@@ -138,21 +161,28 @@ pub(crate) fn clean_up_node() -> Result<()> {
 }
 
 fn stop(steps: &Steps, unit: &str) -> Result<()> {
-    if units::path(unit).exists() { steps.run(&["systemctl", "disable", "--quiet", "--now", unit]) } else { Ok(()) }
+    if units::path(unit).exists() {
+        steps.run(&["systemctl", "disable", "--quiet", "--now", unit])
+    } else {
+        Ok(())
+    }
 }
 
 /// Takes the master and its node out of the cluster, unless it is the last one.
 async fn leave(steps: &Steps, installation: &Installation) -> Result<()> {
-    let (name, access) = (&installation.name, master::access(vec![installation.api().to_string()])?);
+    let (name, access) =
+        (&installation.name, master::access(vec![installation.api().to_string()])?);
     ensure!(
         trireme_agent::join::is_local(installation.address),
         "this machine does not have the address {}. If it is a clone, do not remove {name} from the cluster",
         installation.address
     );
-    let mut others: Vec<String> = match api_kube::Client::new(access.clone())?.get("/trireme/masters").await {
-        Ok(masters) => api_json::from_value(masters)?,
-        Err(error) => api_json::from_slice(&fs::read(OTHER_MASTERS).map_err(|_| error)?).context(OTHER_MASTERS)?,
-    };
+    let mut others: Vec<String> =
+        match api_kube::Client::new(access.clone())?.get("/trireme/masters").await {
+            Ok(masters) => api_json::from_value(masters)?,
+            Err(error) => api_json::from_slice(&fs::read(OTHER_MASTERS).map_err(|_| error)?)
+                .context(OTHER_MASTERS)?,
+        };
     others.retain(|master| !access.endpoints.contains(master));
     if others.is_empty() {
         return Ok(());
@@ -185,12 +215,14 @@ async fn leave(steps: &Steps, installation: &Installation) -> Result<()> {
 
 /// The record and the binary are last, so that a removal that has failed can be repeated.
 fn paths(installation: &Installation, keeps_data: bool) -> Vec<PathBuf> {
-    let mut paths: Vec<PathBuf> = [units::NODE, units::MASTER, units::UPGRADE, units::UPGRADE_TRIGGER]
-        .iter()
-        .flat_map(|it| [units::path(it), units::drop_ins(it)])
-        .collect();
+    let mut paths: Vec<PathBuf> =
+        [units::NODE, units::MASTER, units::UPGRADE, units::UPGRADE_TRIGGER]
+            .iter()
+            .flat_map(|it| [units::path(it), units::drop_ins(it)])
+            .collect();
     paths.push(trireme_upgrade::DIRECTORY.into());
-    if fs::read_link(ROOT_KUBECONFIG).is_ok_and(|target| target == Path::new(kubeconfig::INSTALLED)) {
+    if fs::read_link(ROOT_KUBECONFIG).is_ok_and(|target| target == Path::new(kubeconfig::INSTALLED))
+    {
         paths.push(ROOT_KUBECONFIG.into());
     }
     if fs::read_link(KUBECTL_PLUGIN).is_ok_and(|target| target == Path::new(BINARY)) {
@@ -202,22 +234,31 @@ fn paths(installation: &Installation, keeps_data: bool) -> Vec<PathBuf> {
     if !keeps_data {
         paths.extend(installation.is_node.then(|| installation.node_tls_dir()));
         // A replacement that has failed early has left them to the kubelet.
-        let has_pods =
-            installation.is_node && !(installation.kubelet_kubeconfig.is_some() && units::is_active(units::KUBELET));
+        let has_pods = installation.is_node
+            && !(installation.kubelet_kubeconfig.is_some() && units::is_active(units::KUBELET));
         paths.extend(has_pods.then(|| installation.root_dir().join("pods")));
-        paths.extend(installation.is_node.then(|| installation.root_dir().join(trireme_agent::LINEAGE_FILE)));
-        paths.extend(installation.directories().into_iter().filter(|it| !installation.kept.contains(it)));
+        paths.extend(
+            installation.is_node.then(|| installation.root_dir().join(trireme_agent::LINEAGE_FILE)),
+        );
+        paths.extend(
+            installation.directories().into_iter().filter(|it| !installation.kept.contains(it)),
+        );
     }
-    paths.extend([LIB].into_iter().chain((!keeps_data).then_some(ETC)).chain([BINARY]).map(PathBuf::from));
+    paths.extend(
+        [LIB].into_iter().chain((!keeps_data).then_some(ETC)).chain([BINARY]).map(PathBuf::from),
+    );
     paths
 }
 
 /// The real paths of the backup directories that have content. The administrator may have edited the settings.
 fn backup_directories(installation: &Installation) -> Vec<PathBuf> {
-    let settings = fs::read(SERVER_SETTINGS).ok().and_then(|text| yaml::read(&text, PlainScalars::Text).ok());
+    let settings =
+        fs::read(SERVER_SETTINGS).ok().and_then(|text| yaml::read(&text, PlainScalars::Text).ok());
     let configured = settings.as_ref().and_then(|it| it.value["backup-to"].as_str());
-    let recorded = installation.server_settings.get("backup-to").into_iter().flatten().map(String::as_str);
-    let mut all: Vec<PathBuf> = recorded.chain(configured).chain([BACKUPS]).flat_map(fs::canonicalize).collect();
+    let recorded =
+        installation.server_settings.get("backup-to").into_iter().flatten().map(String::as_str);
+    let mut all: Vec<PathBuf> =
+        recorded.chain(configured).chain([BACKUPS]).flat_map(fs::canonicalize).collect();
     all.retain(|directory| preflight::has_content(directory));
     all.dedup();
     all
@@ -240,8 +281,9 @@ fn remove_except(steps: &Steps, path: &Path, kept: &[PathBuf]) -> Result<()> {
 /// The files by which a killed command resumes go last: the record, and then that of an unfinished take-over.
 fn empty_etc() -> std::io::Result<()> {
     let mut entries = fs::read_dir(ETC)?.collect::<std::io::Result<Vec<_>>>()?;
-    entries
-        .sort_by_key(|it| (it.file_name().to_string_lossy().starts_with("take-over"), it.path() == Path::new(RECORD)));
+    entries.sort_by_key(|it| {
+        (it.file_name().to_string_lossy().starts_with("take-over"), it.path() == Path::new(RECORD))
+    });
     for entry in entries {
         if entry.file_type()?.is_dir() {
             fs::remove_dir_all(entry.path())?;
@@ -262,8 +304,10 @@ pub(crate) fn remove(steps: &Steps, path: &Path) -> Result<()> {
         return fs::remove_file(path).with_context(|| format!("removing {}", path.display()));
     }
     let (real, mounts) = (fs::canonicalize(path)?, fs::read_to_string("/proc/self/mounts")?);
-    let points =
-        mounts.lines().rev().filter_map(|line| Some(PathBuf::from(line.split(' ').nth(1)?.replace("\\040", " "))));
+    let points = mounts
+        .lines()
+        .rev()
+        .filter_map(|line| Some(PathBuf::from(line.split(' ').nth(1)?.replace("\\040", " "))));
     for point in points.filter(|point| point.starts_with(&real) && *point != real) {
         let unmounted = rustix::mount::unmount(&point, rustix::mount::UnmountFlags::DETACH);
         unmounted.with_context(|| format!("unmounting {}", point.display()))?;

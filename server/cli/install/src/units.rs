@@ -37,12 +37,14 @@ pub fn is_active(unit: &str) -> bool {
 
 /// "0" when it does not run.
 pub fn main_pid(unit: &str) -> String {
-    output(&["systemctl", "show", "--property=MainPID", "--value", unit]).map_or("0".into(), |pid| pid.trim().into())
+    output(&["systemctl", "show", "--property=MainPID", "--value", unit])
+        .map_or("0".into(), |pid| pid.trim().into())
 }
 
 /// As in an upgrade.
 pub fn runs_a_replaced_binary(unit: &str) -> bool {
-    std::fs::metadata(format!("/proc/{}/exe", main_pid(unit))).is_ok_and(|binary| binary.nlink() == 0)
+    std::fs::metadata(format!("/proc/{}/exe", main_pid(unit)))
+        .is_ok_and(|binary| binary.nlink() == 0)
 }
 
 /// Exists from before a change of a unit's files until the unit has read them, so that a repeated command still restarts it.
@@ -77,10 +79,12 @@ pub fn enable(steps: &Steps, unit: &str, service: &str) -> Result<bool> {
         UPGRADE_TRIGGER => include_str!("../../../../deploy/systemd/trireme-upgrade.path"),
         _ => include_str!("../../../../deploy/systemd/trireme-node.service"),
     };
-    let mut has_changed = write(steps, unit, &path(unit), text.as_bytes(), 0o644)? || restart_marker(unit).exists();
+    let mut has_changed =
+        write(steps, unit, &path(unit), text.as_bytes(), 0o644)? || restart_marker(unit).exists();
     if !service.is_empty() {
         let text = format!("[Service]\n{service}");
-        has_changed |= write(steps, unit, &drop_ins(unit).join("install.conf"), text.as_bytes(), 0o644)?;
+        has_changed |=
+            write(steps, unit, &drop_ins(unit).join("install.conf"), text.as_bytes(), 0o644)?;
     }
     if unit != UPGRADE_TRIGGER {
         has_changed |= pass_on_proxy(steps, unit)?;
@@ -102,25 +106,35 @@ pub fn enable(steps: &Steps, unit: &str, service: &str) -> Result<bool> {
 /// Returns whether the unit's proxy has changed. A shell without a proxy, as in an upgrade, changes nothing.
 fn pass_on_proxy(steps: &Steps, unit: &str) -> Result<bool> {
     let shared = Installation::read()?.map(|installation| installation.shared).unwrap_or_default();
-    let Some(text) = proxy::environment_file(|name| std::env::var(name).ok(), &shared) else { return Ok(false) };
+    let Some(text) = proxy::environment_file(|name| std::env::var(name).ok(), &shared) else {
+        return Ok(false);
+    };
     // A proxy's URL may have a password, and systemd shows `Environment=` to every user.
     let file = drop_ins(unit).join("proxy.env");
     let has_changed = write(steps, unit, &file, text.as_bytes(), 0o600)?;
     let drop_in = format!("[Service]\nEnvironmentFile=-{}\n", file.display());
-    Ok(write(steps, unit, &drop_ins(unit).join("proxy.conf"), drop_in.as_bytes(), 0o644)? || has_changed)
+    Ok(write(steps, unit, &drop_ins(unit).join("proxy.conf"), drop_in.as_bytes(), 0o644)?
+        || has_changed)
 }
 
 /// Does the same, and starts the unit.
 pub fn start(steps: &Steps, unit: &str, service: &str, must_restart: bool) -> Result<()> {
-    if enable(steps, unit, service)? || must_restart || !is_active(unit) || runs_a_replaced_binary(unit) {
-        steps.run(&["systemctl", "restart", unit]).map_err(|_| with_log(unit, &anyhow!("it does not start")))?;
+    if enable(steps, unit, service)?
+        || must_restart
+        || !is_active(unit)
+        || runs_a_replaced_binary(unit)
+    {
+        steps
+            .run(&["systemctl", "restart", unit])
+            .map_err(|_| with_log(unit, &anyhow!("it does not start")))?;
     }
     remove_restart_marker(steps, unit)
 }
 
 /// The end of a unit's log.
 pub fn log(unit: &str) -> String {
-    output(&["journalctl", "--unit", unit, "--lines=15", "--output=cat", "--no-pager"]).unwrap_or_default()
+    output(&["journalctl", "--unit", unit, "--lines=15", "--output=cat", "--no-pager"])
+        .unwrap_or_default()
 }
 
 /// The last line of [`with_log`].

@@ -49,15 +49,26 @@ fn has_run(layout: &Layout) -> bool {
 }
 
 async fn wait_until_ready(layout: &Layout) -> Result<()> {
-    let (admin, ca_pem) = (CertifiedKey::read(&layout.dir.join("admin"))?, std::fs::read_to_string(layout.ca())?);
-    let client = Client::new(Options::new(vec![layout.front().to_string()], ca_pem, admin.cert_pem, admin.key_pem))?;
+    let (admin, ca_pem) =
+        (CertifiedKey::read(&layout.dir.join("admin"))?, std::fs::read_to_string(layout.ca())?);
+    let client = Client::new(Options::new(
+        vec![layout.front().to_string()],
+        ca_pem,
+        admin.cert_pem,
+        admin.key_pem,
+    ))?;
     let (process, begun) = (layout.real_node(), Instant::now());
     while matches!(process.state(), ProcessState::Running(_)) && begun.elapsed() < READY_LIMIT {
         let node = client.get(&format!("/api/v1/nodes/{REAL_NODE}")).await.unwrap_or_default();
         // While it has the taint, pods would go to the simulated nodes.
-        let tainted = items(&node["spec"], "taints").iter().any(|taint| taint["key"] == "node.kubernetes.io/not-ready");
+        let tainted = items(&node["spec"], "taints")
+            .iter()
+            .any(|taint| taint["key"] == "node.kubernetes.io/not-ready");
         let conditions = items(&node["status"], "conditions");
-        if conditions.iter().any(|condition| condition["type"] == "Ready" && condition["status"] == "True") && !tainted
+        if conditions
+            .iter()
+            .any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+            && !tainted
         {
             say!("the node {REAL_NODE} runs real containers\n");
             return Ok(());

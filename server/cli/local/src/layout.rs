@@ -120,7 +120,11 @@ impl Shape {
 
     /// Masters whose certificates are issued here. Those that join bring their own keys.
     pub fn first_master_names(&self) -> Vec<String> {
-        self.current_masters().into_iter().filter(|i| !self.joined.contains_key(i)).map(name_of).collect()
+        self.current_masters()
+            .into_iter()
+            .filter(|i| !self.joined.contains_key(i))
+            .map(name_of)
+            .collect()
     }
 
     /// `node-1`, `node-2` …
@@ -146,8 +150,10 @@ impl Layout {
         if !path.exists() {
             bail!("no cluster in {} ({Invocation} up creates one)", dir.display());
         }
-        let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
-        let shape = api_json::from_str(&text).with_context(|| format!("{} is damaged", path.display()))?;
+        let text =
+            fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
+        let shape =
+            api_json::from_str(&text).with_context(|| format!("{} is damaged", path.display()))?;
         Ok(Self { dir: fs::canonicalize(dir)?, shape })
     }
 
@@ -255,7 +261,8 @@ impl Layout {
 
     /// All processes: the masters, the front door, the nodes.
     pub fn processes(&self) -> Vec<Process> {
-        let mut all: Vec<Process> = self.shape.current_masters().into_iter().map(|i| self.master(i)).collect();
+        let mut all: Vec<Process> =
+            self.shape.current_masters().into_iter().map(|i| self.master(i)).collect();
         if self.shape.store_only.is_none() {
             all.push(self.front_door());
         }
@@ -328,11 +335,18 @@ impl Layout {
         } else {
             args.push(format!("--cluster-id={}", self.shape.cluster_id));
             for i in 0..self.shape.masters {
-                let (id, peer, ports, etcd) = (i + 1, name_of(i), self.shape.ports(i), self.etcd_url(i));
-                args.push(format!("--member={id}={peer},{},{},{etcd}", loopback(ports.peer), loopback(ports.api)));
+                let (id, peer, ports, etcd) =
+                    (i + 1, name_of(i), self.shape.ports(i), self.etcd_url(i));
+                args.push(format!(
+                    "--member={id}={peer},{},{},{etcd}",
+                    loopback(ports.peer),
+                    loopback(ports.api)
+                ));
             }
         }
-        args.extend(self.shape.server_flags.iter().map(|flag| flag.replace("{dir}", &self.folder(&name))));
+        args.extend(
+            self.shape.server_flags.iter().map(|flag| flag.replace("{dir}", &self.folder(&name))),
+        );
         let ports = vec![("API", ports.api), ("peer", ports.peer), ("etcd", ports.etcd)];
         Process { folder: self.dir.join(&name), name, args, ports }
     }
@@ -350,7 +364,10 @@ impl Layout {
             name: "front".to_owned(),
             folder: self.dir.join("front"),
             args,
-            ports: vec![("front door", self.shape.base_port), ("front door's metrics", self.shape.base_port + 1)],
+            ports: vec![
+                ("front door", self.shape.base_port),
+                ("front door's metrics", self.shape.base_port + 1),
+            ],
         }
     }
 
@@ -383,7 +400,12 @@ impl Layout {
         ];
         args.extend((0..self.shape.masters).map(|i| format!("--api={}", self.api(i))));
         args.extend(self.shape.node_names().iter().map(|n| format!("--node={n}")));
-        Process { name: "nodes".to_owned(), folder: self.dir.join("nodes"), args, ports: Vec::new() }
+        Process {
+            name: "nodes".to_owned(),
+            folder: self.dir.join("nodes"),
+            args,
+            ports: Vec::new(),
+        }
     }
 }
 
@@ -415,9 +437,12 @@ mod tests {
     #[test]
     fn a_folder_remembers_its_cluster_and_refuses_another_shape() {
         let folder = tempfile::tempdir().unwrap();
-        let made = Layout::open_or_create(folder.path(), Some(1), Some(2), Some(7000), None).unwrap();
+        let made =
+            Layout::open_or_create(folder.path(), Some(1), Some(2), Some(7000), None).unwrap();
         assert_eq!(Layout::open(folder.path()).unwrap().shape, made.shape);
-        let error = Layout::open_or_create(folder.path(), None, None, Some(8000), None).unwrap_err().to_string();
+        let error = Layout::open_or_create(folder.path(), None, None, Some(8000), None)
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("holds a cluster of 1 masters at base port 7000"), "{error}");
         let grown = Layout::open_or_create(folder.path(), None, Some(4), None, None).unwrap();
         assert_eq!((grown.shape.nodes, grown.shape.cluster_id), (4, made.shape.cluster_id));

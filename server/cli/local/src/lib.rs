@@ -120,7 +120,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
         match args.command {
             Command::Up { masters, nodes, containers, base_port, store_only, server_flags } => {
-                let mut layout = Layout::open_or_create(&args.dir, masters, nodes, base_port, store_only)?;
+                let mut layout =
+                    Layout::open_or_create(&args.dir, masters, nodes, base_port, store_only)?;
                 if !server_flags.is_empty() {
                     layout.shape.server_flags = server_flags;
                     layout.save()?;
@@ -138,7 +139,9 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             }
             Command::Add { replica } => members::add(&mut Layout::open(&args.dir)?, replica).await,
             Command::Remove { name } => members::remove(&mut Layout::open(&args.dir)?, &name).await,
-            Command::Replace { name } => members::replace(&mut Layout::open(&args.dir)?, &name).await,
+            Command::Replace { name } => {
+                members::replace(&mut Layout::open(&args.dir)?, &name).await
+            }
             Command::Recover { name, confirmation } => {
                 confirmation.ask(&format!("This deletes the data of all masters but {name}."))?;
                 members::recover(&mut Layout::open(&args.dir)?, &name).await
@@ -149,12 +152,19 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
                 if args.dir.exists() && std::fs::remove_dir(&args.dir).is_err() {
                     let shown = args.dir.display();
                     let is_cluster = Layout::open(&args.dir).is_ok()
-                        || ["pki/ca.key", "admin.key"].iter().all(|file| args.dir.join(file).exists());
-                    anyhow::ensure!(is_cluster, "{shown} holds no local cluster, so it was not deleted");
-                    confirmation
-                        .ask(&format!("This deletes {shown}, with the cluster's objects, keys and volumes."))?;
+                        || ["pki/ca.key", "admin.key"]
+                            .iter()
+                            .all(|file| args.dir.join(file).exists());
+                    anyhow::ensure!(
+                        is_cluster,
+                        "{shown} holds no local cluster, so it was not deleted"
+                    );
+                    confirmation.ask(&format!(
+                        "This deletes {shown}, with the cluster's objects, keys and volumes."
+                    ))?;
                     down(&args.dir).await?;
-                    std::fs::remove_dir_all(&args.dir).with_context(|| format!("removing {}", args.dir.display()))?;
+                    std::fs::remove_dir_all(&args.dir)
+                        .with_context(|| format!("removing {}", args.dir.display()))?;
                 }
                 say!("forgotten: {}", args.dir.display());
                 Ok(())
@@ -185,7 +195,9 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
                 Ok(())
             }
             Command::Status => status::print(&Layout::open(&args.dir)?).await,
-            Command::Logs { name, follow } => logs(&Layout::open(&args.dir)?.process(&name)?, follow).await,
+            Command::Logs { name, follow } => {
+                logs(&Layout::open(&args.dir)?.process(&name)?, follow).await
+            }
         }
     })
 }
@@ -197,7 +209,8 @@ async fn down(dir: &std::path::Path) -> Result<()> {
     };
     // Nodes first, so that they do not report masters going away; the masters together, since each hands over to another.
     let processes = layout.processes();
-    let (masters, others): (Vec<_>, Vec<_>) = processes.iter().partition(|p| layout.is_master(&p.name));
+    let (masters, others): (Vec<_>, Vec<_>) =
+        processes.iter().partition(|p| layout.is_master(&p.name));
     for group in [others, masters] {
         let stops = group.iter().map(|p| p.stop(STOP_LIMIT));
         for stopped in futures::future::join_all(stops).await {
@@ -205,7 +218,10 @@ async fn down(dir: &std::path::Path) -> Result<()> {
         }
     }
     containers::clean_up(&layout).await?;
-    say!("stopped; the data is kept in {} ({Invocation} up resumes, {Invocation} reset deletes it)", dir.display());
+    say!(
+        "stopped; the data is kept in {} ({Invocation} up resumes, {Invocation} reset deletes it)",
+        dir.display()
+    );
     Ok(())
 }
 

@@ -51,7 +51,8 @@ async fn join(layout: &mut Layout, index: usize, replica: bool) -> Result<()> {
     let client = client(layout)?;
     let request = v1::CreateTokenRequest { ttl_s: 0, replica, name: name.clone() };
     let token = client.create_token(request).await.context("creating a token")?;
-    let through = running(layout).into_iter().filter(|i| *i != index).map(|i| layout.api(i)).collect();
+    let through =
+        running(layout).into_iter().filter(|i| *i != index).map(|i| layout.api(i)).collect();
     layout.shape.joined.insert(index, Joined { replica, through });
     layout.shape.removed.remove(&index);
     layout.save()?;
@@ -93,7 +94,8 @@ fn remove_data(process: &Process) -> Result<()> {
     for part in ["data", "tls"] {
         let path = process.folder.join(part);
         if path.exists() {
-            std::fs::remove_dir_all(&path).with_context(|| format!("removing {}", path.display()))?;
+            std::fs::remove_dir_all(&path)
+                .with_context(|| format!("removing {}", path.display()))?;
         }
     }
     Ok(())
@@ -101,7 +103,9 @@ fn remove_data(process: &Process) -> Result<()> {
 
 fn index(layout: &Layout, name: &str) -> Result<usize> {
     let index = index_of(name).filter(|index| layout.shape.current_masters().contains(index));
-    index.with_context(|| format!("no master is called {name}: there are {}", layout.shape.master_names().join(", ")))
+    index.with_context(|| {
+        format!("no master is called {name}: there are {}", layout.shape.master_names().join(", "))
+    })
 }
 
 /// Removes a master from the cluster, with its data.
@@ -132,7 +136,9 @@ pub async fn replace(layout: &mut Layout, name: &str) -> Result<()> {
     let replica = layout.shape.joined.get(&index).is_some_and(|joined| joined.replica);
     let process = layout.master(index);
     if let ProcessState::Running(pid) = process.state() {
-        bail!("{name} runs as process {pid}: {Invocation} stop {name} first, or {Invocation} remove {name}");
+        bail!(
+            "{name} runs as process {pid}: {Invocation} stop {name} first, or {Invocation} remove {name}"
+        );
     }
     join(layout, index, replica).await
 }
@@ -141,7 +147,10 @@ pub async fn replace(layout: &mut Layout, name: &str) -> Result<()> {
 pub async fn recover(layout: &mut Layout, name: &str) -> Result<()> {
     let survivor = index(layout, name)?;
     if let Some(other) = running(layout).first() {
-        bail!("{} is running: if the cluster is permanently lost, {Invocation} stop it first", name_of(*other));
+        bail!(
+            "{} is running: if the cluster is permanently lost, {Invocation} stop it first",
+            name_of(*other)
+        );
     }
     let process = layout.master(survivor);
     // A killed process holds its data folder until the kernel has released everything.

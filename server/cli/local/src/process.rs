@@ -57,7 +57,9 @@ impl Process {
         let Ok(text) = fs::read_to_string(self.pid_path()) else { return ProcessState::Absent };
         let Ok(pid) = text.trim().parse::<i32>() else { return ProcessState::Stale };
         // `spawn` may return while the child still shows its parent's command line.
-        if fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| awaits_exec(&stat, std::process::id())) {
+        if fs::read_to_string(format!("/proc/{pid}/stat"))
+            .is_ok_and(|stat| awaits_exec(&stat, std::process::id()))
+        {
             return ProcessState::Running(pid);
         }
         let Ok(line) = fs::read(format!("/proc/{pid}/cmdline")) else { return ProcessState::Stale };
@@ -89,7 +91,8 @@ impl Process {
         // A killed predecessor may still hold the data folder. The new process reports one that holds it for good.
         self.released(Duration::from_secs(10)).await;
         self.wait_for_ports(Duration::from_secs(10)).await?;
-        fs::create_dir_all(&self.folder).with_context(|| format!("creating {}", self.folder.display()))?;
+        fs::create_dir_all(&self.folder)
+            .with_context(|| format!("creating {}", self.folder.display()))?;
         let log = fs::OpenOptions::new()
             .create(true)
             .append(true)
@@ -98,7 +101,10 @@ impl Process {
         let binary = std::env::current_exe().context("finding this binary")?;
         let child = Command::new(&binary)
             .args(&self.args)
-            .env("TRIREME_SHARED_MACHINE", std::env::var_os("TRIREME_SHARED_MACHINE").unwrap_or("true".into()))
+            .env(
+                "TRIREME_SHARED_MACHINE",
+                std::env::var_os("TRIREME_SHARED_MACHINE").unwrap_or("true".into()),
+            )
             .envs(variables.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
@@ -162,7 +168,9 @@ impl Process {
         let pid = fs::read_to_string(self.pid_path()).unwrap_or_default();
         let folder = PathBuf::from("/proc").join(pid.trim());
         let Ok(stat) = fs::read_to_string(folder.join("stat")) else { return false };
-        let is_zombie = stat.rsplit_once(')').is_some_and(|(_, rest)| rest.trim_start().starts_with(['Z', 'X']));
+        let is_zombie = stat
+            .rsplit_once(')')
+            .is_some_and(|(_, rest)| rest.trim_start().starts_with(['Z', 'X']));
         // Files are closed when the last thread ends; the first may be a zombie before.
         let threads = fs::read_dir(folder.join("task")).map_or(0, Iterator::count);
         !is_zombie || threads > 1
@@ -209,7 +217,9 @@ enum UnnamedProcess {
 }
 
 fn without_command_line(pid: i32) -> UnnamedProcess {
-    let Ok(stat) = fs::read_to_string(format!("/proc/{pid}/stat")) else { return UnnamedProcess::Gone };
+    let Ok(stat) = fs::read_to_string(format!("/proc/{pid}/stat")) else {
+        return UnnamedProcess::Gone;
+    };
     match parse_stat(&stat) {
         UnnamedProcess::Starting if is_being_killed(pid) => UnnamedProcess::Ending,
         other => other,
@@ -236,7 +246,8 @@ fn parse_stat(stat: &str) -> UnnamedProcess {
 /// Whether /proc/pid/stat is that of a living child of `parent` that does not run its own program yet.
 fn awaits_exec(stat: &str, parent: u32) -> bool {
     const PF_FORKNOEXEC: u32 = 0x40;
-    let number = |index| stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(index)?.parse::<u32>().ok();
+    let number =
+        |index| stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(index)?.parse::<u32>().ok();
     number(1) == Some(parent)
         && number(6).is_some_and(|flags| flags & PF_FORKNOEXEC != 0)
         && parse_stat(stat) == UnnamedProcess::Starting
@@ -250,7 +261,9 @@ fn is_being_killed(pid: i32) -> bool {
         u64::from_str_radix(line.trim(), 16).ok()
     };
     let sigkill = 1u64 << (Signal::KILL.as_raw() - 1);
-    ["SigPnd:", "ShdPnd:"].iter().any(|field| pending(field).is_some_and(|signals| signals & sigkill != 0))
+    ["SigPnd:", "ShdPnd:"]
+        .iter()
+        .any(|field| pending(field).is_some_and(|signals| signals & sigkill != 0))
 }
 
 #[cfg(test)]
@@ -277,7 +290,12 @@ mod tests {
     fn a_killed_process_does_not_count_as_running() {
         let folder = tempfile::tempdir().unwrap();
         let args = vec!["86421".to_owned()];
-        let process = Process { name: "m1".to_owned(), folder: folder.path().to_owned(), args, ports: Vec::new() };
+        let process = Process {
+            name: "m1".to_owned(),
+            folder: folder.path().to_owned(),
+            args,
+            ports: Vec::new(),
+        };
         for _ in 0..20 {
             let mut child = Command::new("sleep").arg("86421").spawn().unwrap();
             fs::write(folder.path().join("pid"), format!("{}\n", child.id())).unwrap();
@@ -297,7 +315,8 @@ mod tests {
             let listener = std::net::TcpListener::bind(loopback(0)).unwrap();
             let ports = vec![("API", listener.local_addr().unwrap().port())];
             // The kernel frees memory before it closes files, so this one holds its socket for long after its command line.
-            let script = "import signal; memory = b'x' * (400 << 20); print(flush=True); signal.pause()";
+            let script =
+                "import signal; memory = b'x' * (400 << 20); print(flush=True); signal.pause()";
             let mut child = Command::new("python3")
                 .args(["-c", script])
                 .stdin(std::os::fd::OwnedFd::from(listener))
@@ -307,7 +326,8 @@ mod tests {
             std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut [0]).unwrap();
             fs::write(folder.path().join("pid"), child.id().to_string()).unwrap();
             let args = vec![script.to_owned()];
-            let process = Process { name: "m1".to_owned(), folder: folder.path().to_owned(), args, ports };
+            let process =
+                Process { name: "m1".to_owned(), folder: folder.path().to_owned(), args, ports };
             if is_killed_before {
                 child.kill().unwrap();
             }
@@ -347,7 +367,12 @@ mod tests {
     fn a_started_process_counts_as_running_at_once() {
         let folder = tempfile::tempdir().unwrap();
         let args = vec!["86422".to_owned()];
-        let process = Process { name: "m1".to_owned(), folder: folder.path().to_owned(), args, ports: Vec::new() };
+        let process = Process {
+            name: "m1".to_owned(),
+            folder: folder.path().to_owned(),
+            args,
+            ports: Vec::new(),
+        };
         for _ in 0..200 {
             let mut child = Command::new("sleep").arg("86422").spawn().unwrap();
             fs::write(folder.path().join("pid"), format!("{}\n", child.id())).unwrap();
@@ -362,8 +387,12 @@ mod tests {
     fn a_taken_port_is_named_with_its_purpose() {
         let holder = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = holder.local_addr().unwrap().port();
-        let process =
-            Process { name: "m2".to_owned(), folder: PathBuf::new(), args: Vec::new(), ports: vec![("API", port)] };
+        let process = Process {
+            name: "m2".to_owned(),
+            folder: PathBuf::new(),
+            args: Vec::new(),
+            ports: vec![("API", port)],
+        };
         let error = process.check_ports().unwrap_err().to_string();
         assert!(error.starts_with(&format!("port {port} (API of m2) is taken")), "{error}");
     }

@@ -23,7 +23,9 @@ pub async fn print(layout: &Layout) -> Result<()> {
             ProcessState::Running(pid) => {
                 let state = match address {
                     None => "running".to_owned(),
-                    Some(address) if readiness::ready(address, &tls, Duration::from_secs(1)).await => {
+                    Some(address)
+                        if readiness::ready(address, &tls, Duration::from_secs(1)).await =>
+                    {
                         role(layout, &process.name).await.unwrap_or_else(|| "ready".to_owned())
                     }
                     Some(_) => "not ready".to_owned(),
@@ -41,9 +43,17 @@ pub async fn print(layout: &Layout) -> Result<()> {
 /// The role, term and revision of a master, by its report.
 async fn role(layout: &Layout, name: &str) -> Option<String> {
     let index = super::layout::index_of(name)?;
-    let body =
-        trireme_operations::monitoring::report::fetch(layout.api(index), &layout.ca(), &layout.dir.join("admin"))
-            .await
-            .ok()?;
-    Some(format!("{}, term {}, revision {}", if body.leads { "leader" } else { "follower" }, body.term, body.revision))
+    let body = trireme_operations::monitoring::report::fetch(
+        layout.api(index),
+        &layout.ca(),
+        &layout.dir.join("admin"),
+    )
+    .await
+    .ok()?;
+    Some(format!(
+        "{}, term {}, revision {}",
+        if body.leads { "leader" } else { "follower" },
+        body.term,
+        body.revision
+    ))
 }

@@ -31,7 +31,10 @@ pub async fn run(layout: &Layout) -> Result<()> {
         let masters = layout.shape.current_masters().len();
         match layout.shape.store_only {
             Some(_) => say!("starting {masters} masters that serve the store alone"),
-            None => say!("starting {masters} masters, a front door, {} simulated nodes", layout.shape.nodes),
+            None => say!(
+                "starting {masters} masters, a front door, {} simulated nodes",
+                layout.shape.nodes
+            ),
         }
     }
     for process in &processes {
@@ -75,7 +78,11 @@ pub fn issue_certificates(layout: &Layout, renewal: &RenewalPolicy) -> Result<()
     }
     issue(&dir.join("front/tls/metrics"), &Subject::metrics("front"))?;
     issue(&dir.join("nodes/tls/metrics"), &Subject::metrics("nodes"))?;
-    let config = kubeconfig::administrator(&format!("https://{}", layout.front()), &authority.cert_pem, &admin);
+    let config = kubeconfig::administrator(
+        &format!("https://{}", layout.front()),
+        &authority.cert_pem,
+        &admin,
+    );
     // Users set namespaces in it: it is written again only when the administrator's certificate has changed.
     let known = std::fs::read_to_string(layout.kubeconfig()).unwrap_or_default();
     if !kubeconfig::contains(&known, &admin) {
@@ -133,12 +140,15 @@ pub fn print_next_steps(layout: &Layout) {
     // Commands use the default folder without --dir.
     let elsewhere = if shown == DEFAULT_DIR { String::new() } else { format!(" --dir {shown}") };
     if layout.shape.store_only.is_some() {
-        let urls: Vec<String> = (0..layout.shape.masters).map(|index| layout.etcd_url(index)).collect();
+        let urls: Vec<String> =
+            (0..layout.shape.masters).map(|index| layout.etcd_url(index)).collect();
         let dir = layout.dir.display();
         say!("Your store is in {shown}. Try:\n");
         say!("  export ETCDCTL_ENDPOINTS={}", urls.join(","));
         if layout.shape.store_only == Some(StoreOnly::Https) {
-            say!("  export ETCDCTL_CACERT={dir}/ca.crt ETCDCTL_CERT={dir}/admin.crt ETCDCTL_KEY={dir}/admin.key");
+            say!(
+                "  export ETCDCTL_CACERT={dir}/ca.crt ETCDCTL_CERT={dir}/admin.crt ETCDCTL_KEY={dir}/admin.key"
+            );
         }
         say!("  etcdctl put greeting hello && etcdctl get greeting");
         say!("  etcdctl endpoint status -w table");

@@ -68,7 +68,8 @@ impl Resource {
         Key {
             group: self.api_versions[0].split_once('/').map_or("", |(group, _)| group).to_owned(),
             resource: self.about.name().to_owned(),
-            namespace: if self.about.namespaced() == Some(true) { namespace } else { "" }.to_owned(),
+            namespace: if self.about.namespaced() == Some(true) { namespace } else { "" }
+                .to_owned(),
             name: name.to_owned(),
         }
     }
@@ -87,12 +88,20 @@ type Editor<'a> = &'a (dyn Fn(&mut Value) + Sync);
 /// A cluster, as one user reaches it.
 pub trait Api: Sync {
     /// Sends a request, and returns the body of the answer.
-    fn send<'a>(&'a self, path: &'a str, request: Request<'a>) -> BoxFuture<'a, Result<Value, Error>>;
+    fn send<'a>(
+        &'a self,
+        path: &'a str,
+        request: Request<'a>,
+    ) -> BoxFuture<'a, Result<Value, Error>>;
 
     /// The changes of the objects that a key stands for, from a revision on; only those of `user`, unless that is empty. Fails if
     /// the history begins later.
-    fn changes_since<'a>(&'a self, key: &'a Key, user: &'a str, revision: u64)
-    -> BoxFuture<'a, Result<Changes, Error>>;
+    fn changes_since<'a>(
+        &'a self,
+        key: &'a Key,
+        user: &'a str,
+        revision: u64,
+    ) -> BoxFuture<'a, Result<Changes, Error>>;
 
     /// The resources that the API serves.
     fn resources(&self) -> BoxFuture<'_, Result<Vec<Resource>, Error>>;
@@ -125,7 +134,11 @@ impl dyn Api + '_ {
     }
 
     /// The objects of a core resource; `None` if the user may not list them.
-    pub(crate) async fn list(&self, resource: &str, namespace: &str) -> Result<Option<Vec<Value>>, Error> {
+    pub(crate) async fn list(
+        &self,
+        resource: &str,
+        namespace: &str,
+    ) -> Result<Option<Vec<Value>>, Error> {
         let list = self.find_visible(&Key::core(resource, namespace, "").path("v1")).await?;
         Ok(list.map(|list| list["items"].as_array().cloned().unwrap_or_default()))
     }
@@ -136,7 +149,12 @@ impl dyn Api + '_ {
     }
 
     /// Reads, changes and writes the object that has the UID of `known`.
-    pub(crate) async fn edit(&self, key: &Key, known: &Value, change: Editor<'_>) -> Result<(), Error> {
+    pub(crate) async fn edit(
+        &self,
+        key: &Key,
+        known: &Value,
+        change: Editor<'_>,
+    ) -> Result<(), Error> {
         self.edit_part(key, "", known, change).await
     }
 
@@ -149,7 +167,9 @@ impl dyn Api + '_ {
     ) -> Result<(), Error> {
         let path = key.path_of(known);
         for _ in 0..CONFLICTS_MAX {
-            let Some(mut object) = self.find(&path).await?.filter(|it| meta(it).uid() == meta(known).uid()) else {
+            let Some(mut object) =
+                self.find(&path).await?.filter(|it| meta(it).uid() == meta(known).uid())
+            else {
                 break;
             };
             change(&mut object);

@@ -74,7 +74,10 @@ impl Undo<'_> {
             if round.has_written {
                 last_write = now;
                 pause = POLL;
-            } else if is_stuck || now - last_write >= timeout || !round.has_tried && waits.is_empty() {
+            } else if is_stuck
+                || now - last_write >= timeout
+                || !round.has_tried && waits.is_empty()
+            {
                 plan.problems.extend(round.failures.into_iter().chain(waits));
                 return Ok(plan);
             } else if pause == POLL_MAX
@@ -100,7 +103,11 @@ impl Undo<'_> {
         for (position, step) in plan.steps.iter().enumerate() {
             let key = &step.key;
             if position > 0 && position.is_multiple_of(PROGRESS_EVERY) {
-                self.api.tell(&format!("{position} of {} steps ({})", plan.steps.len(), step.action.words()[0]));
+                self.api.tell(&format!(
+                    "{position} of {} steps ({})",
+                    plan.steps.len(),
+                    step.action.words()[0]
+                ));
             }
             if let Some(needed) = missing.iter().find(|needed| self.needs(step, needed)) {
                 round.failures.push((key.clone(), format!("it needs {needed} first")));
@@ -131,7 +138,9 @@ impl Undo<'_> {
                 }
             }
             round.failures.push((key.clone(), explain(step, earlier.error.as_ref())));
-            if matches!(step.action, Action::Restore | Action::Bind) && (key.is_container() || key.is(CLAIMS)) {
+            if matches!(step.action, Action::Restore | Action::Bind)
+                && (key.is_container() || key.is(CLAIMS))
+            {
                 missing.push(key.clone());
             }
         }
@@ -141,10 +150,14 @@ impl Undo<'_> {
     /// Whether a step must wait for an object. A StatefulSet or an operator would put an empty claim in a missing one's place.
     fn needs(&self, step: &Step, needed: &Key) -> bool {
         let key = &step.key;
-        let is_of_operator =
-            needed.is(CLAIMS) && key.is_custom() && ["", &needed.namespace].contains(&key.namespace.as_str());
-        let is_of_set = self.target.get(key).is_some_and(|wanted| volumes::is_claim_of(&wanted.object, needed));
-        needed.contains(key) || matches!(step.action, Action::Restore | Action::Revert) && (is_of_operator || is_of_set)
+        let is_of_operator = needed.is(CLAIMS)
+            && key.is_custom()
+            && ["", &needed.namespace].contains(&key.namespace.as_str());
+        let is_of_set =
+            self.target.get(key).is_some_and(|wanted| volumes::is_claim_of(&wanted.object, needed));
+        needed.contains(key)
+            || matches!(step.action, Action::Restore | Action::Revert)
+                && (is_of_operator || is_of_set)
     }
 
     async fn write(&mut self, step: &Step, timeout: Duration) -> Result<(), Error> {
@@ -158,7 +171,8 @@ impl Undo<'_> {
             Action::Bind => self.bind(key, timeout).await,
             Action::Status => self.write_status(key, live).await,
             Action::Revert => {
-                let (reverted, _) = self.target[key].applied_to(key, &self.unchanged(key, live).await?);
+                let (reverted, _) =
+                    self.target[key].applied_to(key, &self.unchanged(key, live).await?);
                 api.send(&key.path_of(live), Request::Update(&reverted)).await.map(drop)
             }
             Action::Link => {
@@ -209,10 +223,14 @@ impl Undo<'_> {
                 return self.restore_service(key, &body, error).await;
             }
             // A controller creates the default account as soon as the namespace is back, and pods copy its pull secrets.
-            Err(error) if error.code == 409 && key.is("serviceaccounts") && key.name == "default" => {
+            Err(error)
+                if error.code == 409 && key.is("serviceaccounts") && key.name == "default" =>
+            {
                 let exact = Wanted { is_exact: true, ..wanted.clone() };
                 let account = api.send(&key.path("v1"), Request::Get).await?;
-                return api.edit(key, &account, &|account| *account = exact.applied_to(key, account).0).await;
+                return api
+                    .edit(key, &account, &|account| *account = exact.applied_to(key, account).0)
+                    .await;
             }
             answer => answer?,
         };
@@ -243,7 +261,11 @@ impl Undo<'_> {
                 answer => answer?,
             };
             for port in kinds::node_ports(body) {
-                match self.api.edit(key, &created, &|service| kinds::restore_node_port(service, body, port)).await {
+                match self
+                    .api
+                    .edit(key, &created, &|service| kinds::restore_node_port(service, body, port))
+                    .await
+                {
                     Err(error) if error.code == 422 => {}
                     answer => answer?,
                 }
@@ -255,7 +277,9 @@ impl Undo<'_> {
 
     async fn write_status(&self, key: &Key, live: &Value) -> Result<(), Error> {
         let earlier = &self.target[key].object;
-        self.api.edit_part(key, "/status", live, &|object| status::restore(key, object, earlier)).await
+        self.api
+            .edit_part(key, "/status", live, &|object| status::restore(key, object, earlier))
+            .await
     }
 
     /// Writes until the claim exists and names its old volume.
@@ -267,19 +291,25 @@ impl Undo<'_> {
             let outcome = match volumes::next(api, key, &self.target[key].object, &old).await? {
                 Next::Done | Next::Binding => break,
                 // The next plan reports these.
-                Next::Pending(_) | Next::Refuse(_) | Next::CreateClaim(Some(_)) => return Err(Error::conflict()),
+                Next::Pending(_) | Next::Refuse(_) | Next::CreateClaim(Some(_)) => {
+                    return Err(Error::conflict());
+                }
                 Next::Wait(why) => {
                     self.pause(begun, timeout, &why).await?;
                     continue;
                 }
                 Next::CreateClaim(None) => self.restore(key, timeout).await,
                 Next::CreateVolume(key, volume) => api.create(&key, &volume).await.map(drop),
-                Next::Update(key, object) => api.send(&key.path("v1"), Request::Update(&object)).await.map(drop),
+                Next::Update(key, object) => {
+                    api.send(&key.path("v1"), Request::Update(&object)).await.map(drop)
+                }
                 Next::Delete(key, object) => self.delete(&key, &object).await,
             };
             match outcome {
                 Err(error) if ![404, 409].contains(&error.code) => return Err(error),
-                _ if writes > ATTEMPTS => self.pause(begun, timeout, "a controller keeps changing it").await?,
+                _ if writes > ATTEMPTS => {
+                    self.pause(begun, timeout, "a controller keeps changing it").await?
+                }
                 _ => {}
             }
         }
@@ -299,7 +329,9 @@ impl Undo<'_> {
 fn is_in_effect(key: &Key, object: &Value) -> bool {
     let quota = ResourceQuota::of(object);
     match key.kind().as_str() {
-        DEFINITIONS => CustomResourceDefinition::of(object).status().conditions().is_true("Established"),
+        DEFINITIONS => {
+            CustomResourceDefinition::of(object).status().conditions().is_true("Established")
+        }
         "resourcequotas" => quota.status().hard().len() == quota.spec().hard().len(),
         _ => true,
     }
@@ -308,9 +340,12 @@ fn is_in_effect(key: &Key, object: &Value) -> bool {
 /// Why a step is given up, and what the user can do.
 fn explain(step: &Step, error: Option<&Error>) -> String {
     let verb = step.action.words()[0];
-    let holds_data = step.key.is_container() || step.key.is(STATEFUL_SETS) || data::is_data_kind(&step.key);
+    let holds_data =
+        step.key.is_container() || step.key.is(STATEFUL_SETS) || data::is_data_kind(&step.key);
     match error {
-        None => format!("a controller or a webhook reverts each {verb}; stop it, or correct its source"),
+        None => {
+            format!("a controller or a webhook reverts each {verb}; stop it, or correct its source")
+        }
         Some(error) if error.code == 404 && step.key.is_custom() => {
             "its type is not served; restore its definition".to_owned()
         }

@@ -32,7 +32,8 @@ const CONTROLLER_ACCOUNTS: &[&str] = &[
     "volume_expand",
 ];
 /// The users of the control plane. The empty one wrote while the cluster recorded no authors.
-const COMPONENTS: &[&str] = &["", "system:apiserver", "system:kube-controller-manager", "system:kube-scheduler"];
+const COMPONENTS: &[&str] =
+    &["", "system:apiserver", "system:kube-controller-manager", "system:kube-scheduler"];
 
 /// What is escaped in a path's segment and in a query.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
@@ -84,12 +85,21 @@ pub struct Key {
 impl Key {
     /// The key of an object of the core group.
     pub fn core(resource: &str, namespace: &str, name: &str) -> Self {
-        Self { group: String::new(), resource: resource.into(), namespace: namespace.into(), name: name.into() }
+        Self {
+            group: String::new(),
+            resource: resource.into(),
+            namespace: namespace.into(),
+            name: name.into(),
+        }
     }
 
     /// The resource as kubectl qualifies it: `pods`, `deployments.apps`.
     pub fn kind(&self) -> String {
-        if self.group.is_empty() { self.resource.clone() } else { format!("{}.{}", self.resource, self.group) }
+        if self.group.is_empty() {
+            self.resource.clone()
+        } else {
+            format!("{}.{}", self.resource, self.group)
+        }
     }
 
     /// Whether it has this [`Key::kind`].
@@ -110,7 +120,8 @@ impl Key {
     /// Whether deleting this object deletes the other, whatever its owners.
     pub fn contains(&self, other: &Self) -> bool {
         !self.name.is_empty()
-            && (self.is(NAMESPACES) && other.namespace == self.name || self.is(DEFINITIONS) && other.is(&self.name))
+            && (self.is(NAMESPACES) && other.namespace == self.name
+                || self.is(DEFINITIONS) && other.is(&self.name))
     }
 
     /// The namespace whose history has the object. A Namespace is in its own.
@@ -139,15 +150,22 @@ impl Key {
     /// The path of its collection.
     pub fn collection(&self, api_version: &str) -> String {
         let root = if api_version.contains('/') { "apis" } else { "api" };
-        let scope =
-            if self.namespace.is_empty() { String::new() } else { format!("/namespaces/{}", escape(&self.namespace)) };
+        let scope = if self.namespace.is_empty() {
+            String::new()
+        } else {
+            format!("/namespaces/{}", escape(&self.namespace))
+        };
         format!("/{root}/{api_version}{scope}/{}", escape(&self.resource))
     }
 
     /// Its path; that of the collection if it has no name.
     pub fn path(&self, api_version: &str) -> String {
         let collection = self.collection(api_version);
-        if self.name.is_empty() { collection } else { format!("{collection}/{}", escape(&self.name)) }
+        if self.name.is_empty() {
+            collection
+        } else {
+            format!("{collection}/{}", escape(&self.name))
+        }
     }
 }
 
@@ -155,7 +173,11 @@ impl Key {
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.kind(), self.name)?;
-        if f.alternate() && !self.namespace.is_empty() { write!(f, " in {}", self.namespace) } else { Ok(()) }
+        if f.alternate() && !self.namespace.is_empty() {
+            write!(f, " in {}", self.namespace)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -198,12 +220,14 @@ impl Change {
     /// Reads an item of `/trireme/v1/history`.
     pub fn read(item: &Value) -> Self {
         let text = |field: &str| item[field].as_str().unwrap_or_default().to_owned();
-        let is_unreadable = item["unreadable"] == true || (item["operation"] != "create" && item["previous"].is_null());
+        let is_unreadable = item["unreadable"] == true
+            || (item["operation"] != "create" && item["previous"].is_null());
         // A version that cannot be read must not make an update look like a creation.
-        let version = |field: &str, absent_in: &str| match is_unreadable && item["operation"] != absent_in {
-            true => json!({"(unreadable)": field}),
-            false => item[field].clone(),
-        };
+        let version =
+            |field: &str, absent_in: &str| match is_unreadable && item["operation"] != absent_in {
+                true => json!({"(unreadable)": field}),
+                false => item[field].clone(),
+            };
         Self {
             revision: text("revision").parse().unwrap_or(0),
             time_us: time::parse(&text("time")).unwrap_or(0),
@@ -215,7 +239,9 @@ impl Change {
                 namespace: text("namespace"),
                 name: text("name"),
             },
-            uid: Some(text("uid")).filter(|uid| !uid.is_empty()).unwrap_or_else(|| text("revision")),
+            uid: Some(text("uid"))
+                .filter(|uid| !uid.is_empty())
+                .unwrap_or_else(|| text("revision")),
             previous: version("previous", "create"),
             object: version("object", "delete"),
             is_unreadable,
@@ -238,10 +264,12 @@ impl Change {
     /// Whether a part of the cluster wrote it, and no person or workload.
     pub fn is_by_system(&self) -> bool {
         match self.user.strip_prefix("system:serviceaccount:") {
-            Some(account) => account
-                .strip_prefix("kube-system:")
-                .is_some_and(|name| name.ends_with("-controller") || CONTROLLER_ACCOUNTS.contains(&name)),
-            None => self.user.starts_with("system:node:") || COMPONENTS.contains(&self.user.as_str()),
+            Some(account) => account.strip_prefix("kube-system:").is_some_and(|name| {
+                name.ends_with("-controller") || CONTROLLER_ACCOUNTS.contains(&name)
+            }),
+            None => {
+                self.user.starts_with("system:node:") || COMPONENTS.contains(&self.user.as_str())
+            }
         }
     }
 

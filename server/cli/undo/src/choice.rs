@@ -30,7 +30,8 @@ impl Choice {
     }
 
     pub(crate) fn has(&self, change: &Change) -> bool {
-        let is_listed = self.changes.binary_search_by_key(&change.revision, |chosen| chosen.revision).is_ok();
+        let is_listed =
+            self.changes.binary_search_by_key(&change.revision, |chosen| chosen.revision).is_ok();
         is_listed && !self.excludes(&change.key)
     }
 
@@ -63,20 +64,30 @@ pub fn other_candidate<'a>(changes: &'a [Change], last: &Change) -> Option<&'a C
     if !may_be_note(last) {
         return None;
     }
-    candidates(changes).find(|change| !may_be_note(change)).filter(|change| change.user != last.user)
+    candidates(changes)
+        .find(|change| !may_be_note(change))
+        .filter(|change| change.user != last.user)
 }
 
 /// Deletions and edits, the latest first.
 fn candidates(changes: &[Change]) -> impl Iterator<Item = &Change> {
     let is_edit = |change: &Change| {
-        change.is_update() && change.is_work() && !is_terminating(&change.previous) && !only_adds_finalizers(change)
+        change.is_update()
+            && change.is_work()
+            && !is_terminating(&change.previous)
+            && !only_adds_finalizers(change)
     };
-    changes.iter().rev().filter(move |change| !change.is_by_undo() && (change.is_deletion() || is_edit(change)))
+    changes
+        .iter()
+        .rev()
+        .filter(move |change| !change.is_by_undo() && (change.is_deletion() || is_edit(change)))
 }
 
 /// An operator does this to every new object, and so to a restored one.
 fn only_adds_finalizers(change: &Change) -> bool {
     let mut rest = change.clone();
     meta_mut(&mut rest.previous).copy_from(meta(&change.object), ObjectMeta::FINALIZERS);
-    change.user.starts_with("system:") && meta(&change.previous).finalizers().is_empty() && rest.is_noise()
+    change.user.starts_with("system:")
+        && meta(&change.previous).finalizers().is_empty()
+        && rest.is_noise()
 }

@@ -11,8 +11,12 @@ use crate::log::Log;
 use crate::{owners, volumes};
 
 /// The fields of a snapshot's source that name an existing snapshot. Any other source requests a new one.
-const EXISTING_SOURCES: [&str; 4] =
-    ["volumeSnapshotContentName", "snapshotHandle", "volumeGroupSnapshotContentName", "groupSnapshotHandles"];
+const EXISTING_SOURCES: [&str; 4] = [
+    "volumeSnapshotContentName",
+    "snapshotHandle",
+    "volumeGroupSnapshotContentName",
+    "groupSnapshotHandles",
+];
 
 pub fn is_data_kind(key: &Key) -> bool {
     DataKind::find(&key.group, &key.resource).is_some()
@@ -33,7 +37,10 @@ pub fn holds_data(key: &Key, object: &Value) -> bool {
 
 /// Whether creating this object again would copy the present content of a volume.
 pub fn requests_snapshot(key: &Key, object: &Value) -> bool {
-    is_snapshot(key) && EXISTING_SOURCES.iter().all(|field| object.pointer(&format!("/spec/source/{field}")).is_none())
+    is_snapshot(key)
+        && EXISTING_SOURCES
+            .iter()
+            .all(|field| object.pointer(&format!("/spec/source/{field}")).is_none())
 }
 
 /// The owners of an object, of any degree, as far as the log has them.
@@ -43,7 +50,9 @@ pub fn ancestors<'a>(log: &'a Log, object: &'a Value) -> BTreeSet<&'a Key> {
     while let Some(object) = queue.pop() {
         for owner in owners::uids(object).filter_map(|uid| log.keys.get(uid)) {
             if found.insert(owner) {
-                queue.extend(log.present(owner).or(log.of(owner).last().map(|removal| &removal.previous)));
+                queue.extend(
+                    log.present(owner).or(log.of(owner).last().map(|removal| &removal.previous)),
+                );
             }
         }
     }
@@ -59,21 +68,30 @@ pub async fn holders(
     namespace: &str,
 ) -> Result<Option<BTreeMap<Key, Key>>, Error> {
     let Some(claims) = api.list(CLAIMS, namespace).await? else { return Ok(None) };
-    let mut objects: Vec<(Key, Value)> =
-        claims.into_iter().map(|it| (Key::core(CLAIMS, meta(&it).namespace(), meta(&it).name()), it)).collect();
+    let mut objects: Vec<(Key, Value)> = claims
+        .into_iter()
+        .map(|it| (Key::core(CLAIMS, meta(&it).namespace(), meta(&it).name()), it))
+        .collect();
     for resource in resources {
         let scope = resource.key(namespace, "");
         if is_data_kind(&scope) && !scope.is(CLAIMS) && scope.namespace == namespace {
             // Most tenants have no rights on snapshots, and so have made none.
             let list = api.find_visible(&resource.path(namespace, "")).await?.unwrap_or_default();
             let items = list["items"].as_array().into_iter().flatten();
-            objects.extend(items.map(|it| (resource.key(meta(it).namespace(), meta(it).name()), it.clone())));
+            objects.extend(
+                items.map(|it| (resource.key(meta(it).namespace(), meta(it).name()), it.clone())),
+            );
         }
     }
 
     let mut holders = BTreeMap::new();
     for (key, object) in objects.iter().filter(|(key, object)| holds_data(key, object)) {
-        holders.extend(ancestors(log, object).into_iter().chain([key]).map(|holder| (holder.clone(), key.clone())));
+        holders.extend(
+            ancestors(log, object)
+                .into_iter()
+                .chain([key])
+                .map(|holder| (holder.clone(), key.clone())),
+        );
     }
     Ok(Some(holders))
 }

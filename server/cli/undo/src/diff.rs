@@ -34,7 +34,8 @@ fn without_bookkeeping(object: &Value) -> Value {
 
 /// The lines that show an update: `- field: old` and `+ field: new`. The confidential values of a Secret are left out.
 pub fn lines(key: &Key, before: &Value, after: &Value, with_status: bool) -> Vec<String> {
-    let [before, after] = [before, after].map(|it| if with_status { without_bookkeeping(it) } else { intent(it) });
+    let [before, after] =
+        [before, after].map(|it| if with_status { without_bookkeeping(it) } else { intent(it) });
     let mut lines = Vec::new();
     walk("", &before, &after, &mut |path, old, new| match (old.as_str(), new.as_str()) {
         _ if path.ends_with(LAST_APPLIED) => {}
@@ -67,7 +68,10 @@ impl Change {
 
     /// Whether it is an update that changed only labels, annotations or other metadata.
     pub(crate) fn is_of_metadata(&self) -> bool {
-        self.is_update() && fields(&self.previous, &self.object).iter().all(|field| field.starts_with("metadata."))
+        self.is_update()
+            && fields(&self.previous, &self.object)
+                .iter()
+                .all(|field| field.starts_with("metadata."))
     }
 
     /// Whether a person or a workload has changed something.
@@ -100,15 +104,19 @@ fn walk(path: &str, old: &Value, new: &Value, found: &mut dyn FnMut(&str, &Value
 fn text_lines(old: &str, new: &str) -> Vec<String> {
     let (old, new): (Vec<_>, Vec<_>) = (old.split('\n').collect(), new.split('\n').collect());
     let head = old.iter().zip(&new).take_while(|(a, b)| a == b).count();
-    let tail = old[head..].iter().rev().zip(new[head..].iter().rev()).take_while(|(a, b)| a == b).count();
+    let tail =
+        old[head..].iter().rev().zip(new[head..].iter().rev()).take_while(|(a, b)| a == b).count();
     let (old, new) = (&old[head..old.len() - tail], &new[head..new.len() - tail]);
     let line = |sign: char, text: &str| format!("{sign}   {}", text.replace('\t', "    "));
     let (mut lines, mut i, mut j) = (Vec::new(), 0, 0);
     if old.len().max(new.len()) <= MOST_LINES {
         let mut common = vec![vec![0_u16; new.len() + 1]; old.len() + 1];
         for (i, j) in (0..old.len()).rev().flat_map(|i| (0..new.len()).rev().map(move |j| (i, j))) {
-            common[i][j] =
-                if old[i] == new[j] { common[i + 1][j + 1] + 1 } else { common[i + 1][j].max(common[i][j + 1]) };
+            common[i][j] = if old[i] == new[j] {
+                common[i + 1][j + 1] + 1
+            } else {
+                common[i + 1][j].max(common[i][j + 1])
+            };
         }
         while i < old.len() && j < new.len() {
             if old[i] == new[j] {
@@ -122,7 +130,12 @@ fn text_lines(old: &str, new: &str) -> Vec<String> {
             }
         }
     }
-    lines.extend(old[i..].iter().map(|text| line('-', text)).chain(new[j..].iter().map(|text| line('+', text))));
+    lines.extend(
+        old[i..]
+            .iter()
+            .map(|text| line('-', text))
+            .chain(new[j..].iter().map(|text| line('+', text))),
+    );
     lines
 }
 
@@ -139,7 +152,8 @@ pub struct Edit {
 pub fn revert(object: &mut Value, edits: &[Edit]) -> Vec<String> {
     let mut kept = Vec::new();
     for edit in edits.iter().rev() {
-        *object = revert_value("", [&intent(&edit.before), &intent(&edit.after), object], &mut kept);
+        *object =
+            revert_value("", [&intent(&edit.before), &intent(&edit.after), object], &mut kept);
     }
     kept.retain(|path| !path.ends_with(LAST_APPLIED));
     kept.sort();
@@ -156,18 +170,24 @@ fn revert_value(path: &str, values: [&Value; 3], kept: &mut Vec<String>) -> Valu
         return before.clone();
     }
     // A struct that one side has removed is not made again from some of its fields. Plain maps have no required fields.
-    let is_whole = [".labels", ".annotations", ".nodeSelector"].iter().any(|map| path.ends_with(map))
-        || ["data", "binaryData"].contains(&path)
-        || values.iter().all(|value| !value.is_object())
-        || values.iter().all(|value| value.is_object());
+    let is_whole =
+        [".labels", ".annotations", ".nodeSelector"].iter().any(|map| path.ends_with(map))
+            || ["data", "binaryData"].contains(&path)
+            || values.iter().all(|value| !value.is_object())
+            || values.iter().all(|value| value.is_object());
     let Some(parts) = Parts::of(values).filter(|_| is_whole) else {
         kept.push(path.to_owned());
         return now.clone();
     };
     let [before, after, now] = &parts.maps;
-    let mut fields: Vec<_> = now.iter().map(|(name, value)| (name.to_string(), value.clone())).collect();
+    let mut fields: Vec<_> =
+        now.iter().map(|(name, value)| (name.to_string(), value.clone())).collect();
     for name in parts.names() {
-        let value = revert_value(&parts.path(path, &name), [&before[&name], &after[&name], &now[&name]], kept);
+        let value = revert_value(
+            &parts.path(path, &name),
+            [&before[&name], &after[&name], &now[&name]],
+            kept,
+        );
         match fields.iter().position(|(known, _)| *known == name) {
             _ if value == now[&name] => {}
             Some(place) if value.is_null() => drop(fields.remove(place)),
@@ -198,7 +218,9 @@ impl<const N: usize> Parts<N> {
             Value::Null => Some(Map::default()),
             Value::Object(fields) if !is_list && !fields.is_empty() => Some(fields.clone()),
             // An empty struct means something, as `emptyDir: {}` does.
-            Value::Object(fields) if !values.contains(&&Value::Null) && !is_list => Some(fields.clone()),
+            Value::Object(fields) if !values.contains(&&Value::Null) && !is_list => {
+                Some(fields.clone())
+            }
             Value::Array(items) => {
                 let named: Option<Map> =
                     items.iter().map(|item| Some((item["name"].as_str()?, item.clone()))).collect();
@@ -206,7 +228,9 @@ impl<const N: usize> Parts<N> {
             }
             _ => None,
         });
-        maps.iter().all(Option::is_some).then(|| Self { maps: maps.map(Option::unwrap_or_default), is_list })
+        maps.iter()
+            .all(Option::is_some)
+            .then(|| Self { maps: maps.map(Option::unwrap_or_default), is_list })
     }
 
     /// The names in the first two versions.
@@ -234,7 +258,12 @@ mod tests {
     fn a_diff_names_fields_and_has_no_noise() {
         let noise = |n: u8| json!({"resourceVersion": n, "managedFields": [n], "annotations": {(LAST_APPLIED): n}});
         let cases: [(&str, Value, Value, &[&str]); 8] = [
-            ("pods", json!({"metadata": noise(1), "status": {"a": 1}}), json!({"metadata": noise(2)}), &[]),
+            (
+                "pods",
+                json!({"metadata": noise(1), "status": {"a": 1}}),
+                json!({"metadata": noise(2)}),
+                &[],
+            ),
             (
                 "pods",
                 json!({"spec": {"a": 1}}),
@@ -253,8 +282,18 @@ mod tests {
                 json!({"c": [{"name": "y"}, {"name": "x"}]}),
                 &[r#"- c: [{"name":"x"},{"name":"y"}]"#, r#"+ c: [{"name":"y"},{"name":"x"}]"#],
             ),
-            ("pods", json!({"args": ["a"]}), json!({"args": ["b"]}), &["- args: [\"a\"]", "+ args: [\"b\"]"]),
-            ("configmaps", json!({"f": "a\nb\nc\nd\n"}), json!({"f": "a\nc\nx\nd\n"}), &["  f:", "-   b", "+   x"]),
+            (
+                "pods",
+                json!({"args": ["a"]}),
+                json!({"args": ["b"]}),
+                &["- args: [\"a\"]", "+ args: [\"b\"]"],
+            ),
+            (
+                "configmaps",
+                json!({"f": "a\nb\nc\nd\n"}),
+                json!({"f": "a\nc\nx\nd\n"}),
+                &["  f:", "-   b", "+   x"],
+            ),
             ("secrets", json!({}), json!({"data": {"key": "c2VjcmV0"}}), &["+ data.key: (hidden)"]),
             (
                 "secrets",
@@ -264,7 +303,11 @@ mod tests {
             ),
         ];
         for (resource, before, after, expected) in cases {
-            assert_eq!(lines(&Key::core(resource, "", ""), &before, &after, false), expected, "{before} {after}");
+            assert_eq!(
+                lines(&Key::core(resource, "", ""), &before, &after, false),
+                expected,
+                "{before} {after}"
+            );
         }
     }
 
@@ -273,9 +316,22 @@ mod tests {
         let item = |name: &str, v: u8| json!({"name": name, "v": v});
         // Before, after, now; the result, and the fields that are kept.
         let cases: [([Value; 4], &[&str]); 8] = [
-            ([json!({"a": 1}), json!({"a": 2}), json!({"a": 2, "b": 1}), json!({"a": 1, "b": 1})], &[]),
             (
-                [json!({"a": 1, "b": 1}), json!({"a": 2, "b": 2}), json!({"a": 3, "b": 2}), json!({"a": 3, "b": 1})],
+                [
+                    json!({"a": 1}),
+                    json!({"a": 2}),
+                    json!({"a": 2, "b": 1}),
+                    json!({"a": 1, "b": 1}),
+                ],
+                &[],
+            ),
+            (
+                [
+                    json!({"a": 1, "b": 1}),
+                    json!({"a": 2, "b": 2}),
+                    json!({"a": 3, "b": 2}),
+                    json!({"a": 3, "b": 1}),
+                ],
                 &["spec.a"],
             ),
             ([json!({"a": 1}), json!({"a": 2}), json!({"a": 1}), json!({"a": 1})], &[]),
@@ -307,10 +363,18 @@ mod tests {
                 &[],
             ),
             (
-                [json!([item("x", 1)]), json!([item("x", 2)]), json!([item("z", 1)]), json!([item("z", 1)])],
+                [
+                    json!([item("x", 1)]),
+                    json!([item("x", 2)]),
+                    json!([item("z", 1)]),
+                    json!([item("z", 1)]),
+                ],
                 &["spec[x]"],
             ),
-            ([json!([]), json!([item("x", 1)]), json!([item("x", 2)]), json!([item("x", 2)])], &["spec[x]"]),
+            (
+                [json!([]), json!([item("x", 1)]), json!([item("x", 2)]), json!([item("x", 2)])],
+                &["spec[x]"],
+            ),
         ];
         for (versions, kept) in cases {
             let [before, after, mut now, expected] =

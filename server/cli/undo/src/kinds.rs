@@ -5,8 +5,8 @@ use api_kinds::storage::local_path;
 use api_types::View;
 use api_types::batch::{Job, JobSpec};
 use api_types::core::{
-    Node, NodeSpec, ObjectReference, PersistentVolume, PersistentVolumeSpec, Pod, PodPhase, PodSpec, Secret, Service,
-    ServicePort, ServiceSpec, Taint,
+    Node, NodeSpec, ObjectReference, PersistentVolume, PersistentVolumeSpec, Pod, PodPhase,
+    PodSpec, Secret, Service, ServicePort, ServiceSpec, Taint,
 };
 use api_types::meta::ObjectMeta;
 use api_types::rbac::ClusterRole;
@@ -82,8 +82,12 @@ pub fn is_derived(key: &Key, object: &Value) -> bool {
 /// Whether it is a pod or a Job that has ended. Restored, it would run a second time.
 pub fn has_finished(key: &Key, object: &Value) -> bool {
     match key.kind().as_str() {
-        "pods" => matches!(Pod::of(object).status().phase(), Some(PodPhase::Succeeded | PodPhase::Failed)),
-        "jobs.batch" => ["Complete", "Failed"].iter().any(|end| Job::of(object).status().conditions().is_true(end)),
+        "pods" => {
+            matches!(Pod::of(object).status().phase(), Some(PodPhase::Succeeded | PodPhase::Failed))
+        }
+        "jobs.batch" => ["Complete", "Failed"]
+            .iter()
+            .any(|end| Job::of(object).status().conditions().is_true(end)),
         _ => false,
     }
 }
@@ -95,7 +99,9 @@ pub fn is_complete_job(key: &Key, object: &Value) -> bool {
 
 /// Reserves a volume for whichever claim has the name of its former claim.
 pub fn reserve_by_name(volume: &mut Value) {
-    if let Some(claim) = PersistentVolume::of_mut(volume).spec_mut().get_mut(PersistentVolumeSpec::CLAIM_REF) {
+    if let Some(claim) =
+        PersistentVolume::of_mut(volume).spec_mut().get_mut(PersistentVolumeSpec::CLAIM_REF)
+    {
         claim.remove(ObjectReference::UID);
         claim.remove(ObjectReference::RESOURCE_VERSION);
     }
@@ -110,7 +116,10 @@ pub fn fresh(key: &Key, old: &Value) -> Value {
             let spec = Pod::of_mut(&mut object).spec_mut();
             spec.remove(PodSpec::EPHEMERAL_CONTAINERS);
             // The scheduler's binding has no field manager.
-            if meta(old).managed_fields().iter().all(|entry| entry.json()["fieldsV1"]["f:spec"]["f:nodeName"].is_null())
+            if meta(old)
+                .managed_fields()
+                .iter()
+                .all(|entry| entry.json()["fieldsV1"]["f:spec"]["f:nodeName"].is_null())
             {
                 spec.remove(PodSpec::NODE_NAME);
             }
@@ -139,7 +148,9 @@ pub fn fresh(key: &Key, old: &Value) -> Value {
             }
         }
         // The node would remove the folders of volumes that have come back since.
-        "nodes" => meta_mut(&mut object).annotations_mut().retain(|name, _| !name.starts_with("released.trireme.io/")),
+        "nodes" => meta_mut(&mut object)
+            .annotations_mut()
+            .retain(|name, _| !name.starts_with("released.trireme.io/")),
         // The server drops it, unless the definition makes the status a field like any other.
         _ if key.is_custom() && !old["status"].is_null() => {
             object["status"] = old["status"].clone();
@@ -196,7 +207,10 @@ pub fn lost_allocations(earlier: &Value, live: &Value) -> Vec<String> {
     let [then, now] = [earlier, live].map(|service| Service::of(service).spec().cluster_ip());
     let address = (then != now).then(|| format!("it has the new address {now} in place of {then}"));
     let ports = node_ports(earlier).into_iter().filter(|port| !node_ports(live).contains(port));
-    address.into_iter().chain(ports.map(|port| format!("it has a new node port in place of {port}"))).collect()
+    address
+        .into_iter()
+        .chain(ports.map(|port| format!("it has a new node port in place of {port}")))
+        .collect()
 }
 
 /// Takes out the taints that follow a Node's conditions.
@@ -210,7 +224,8 @@ pub fn take_condition_taints(key: &Key, object: &mut Value) -> Vec<Taint> {
             .any(|prefix| taint.key().starts_with(prefix))
             && taint.key() != "node.kubernetes.io/out-of-service"
     };
-    let (taken, others) = Node::of(object).spec().taints().iter().cloned().partition(is_of_condition);
+    let (taken, others) =
+        Node::of(object).spec().taints().iter().cloned().partition(is_of_condition);
     Node::of_mut(object).spec_mut().remove(NodeSpec::TAINTS);
     add_taints(object, others);
     taken
@@ -235,11 +250,20 @@ const MAINTAINED: &[Assigned] = &[
     (
         "nodes",
         ANNOTATIONS,
-        &["trireme.io/", "released.trireme.io/", "node.alpha.kubernetes.io/", "csi.volume.kubernetes.io/"],
+        &[
+            "trireme.io/",
+            "released.trireme.io/",
+            "node.alpha.kubernetes.io/",
+            "csi.volume.kubernetes.io/",
+        ],
     ),
     ("nodes", "/spec", &["podCIDR", "providerID"]),
     ("pods", "/spec", &["nodeName", "ephemeralContainers"]),
-    (CLAIMS, ANNOTATIONS, &["pv.kubernetes.io/", "volume.kubernetes.io/", "volume.beta.kubernetes.io/"]),
+    (
+        CLAIMS,
+        ANNOTATIONS,
+        &["pv.kubernetes.io/", "volume.kubernetes.io/", "volume.beta.kubernetes.io/"],
+    ),
     (CLAIMS, "/spec", &["volumeName", "storageClassName"]),
     (VOLUMES, ANNOTATIONS, &["pv.kubernetes.io/bound-by-controller", local_path::MOUNTED]),
     (VOLUMES, "/spec", &["claimRef"]),
@@ -261,30 +285,43 @@ pub fn revertible(key: &Key, edit: &Edit, is_exact: bool) -> Edit {
     let is_replaced = meta(&before).uid() != meta(&after).uid();
     let mut keep = |map: &str, prefixes: &[&str]| copy_fields(&mut before, &after, map, prefixes);
     keep("/metadata", &["ownerReferences"]);
-    for (table, applies) in
-        [(MAINTAINED, is_replaced || is_exact || key.is("daemonsets.apps")), (ALLOCATED, is_replaced)]
-    {
-        table.iter().filter(|(kind, ..)| applies && key.is(kind)).for_each(|(_, map, prefixes)| keep(map, prefixes));
+    for (table, applies) in [
+        (MAINTAINED, is_replaced || is_exact || key.is("daemonsets.apps")),
+        (ALLOCATED, is_replaced),
+    ] {
+        table
+            .iter()
+            .filter(|(kind, ..)| applies && key.is(kind))
+            .for_each(|(_, map, prefixes)| keep(map, prefixes));
     }
     let has_all_finalizers =
         meta(&edit.before).finalizers().iter().all(|name| meta(&after).finalizers().contains(name));
     if (is_replaced || is_exact) && has_all_finalizers {
         keep("/metadata", &["finalizers"]);
     }
-    if key.is("clusterroles.rbac.authorization.k8s.io") && ClusterRole::of(&edit.before).aggregation_rule().is_present()
+    if key.is("clusterroles.rbac.authorization.k8s.io")
+        && ClusterRole::of(&edit.before).aggregation_rule().is_present()
     {
         keep("", &["rules"]);
     }
-    if is_replaced && key.is("secrets") && meta(&edit.before).annotations().contains_key(ACCOUNT_UID) {
+    if is_replaced
+        && key.is("secrets")
+        && meta(&edit.before).annotations().contains_key(ACCOUNT_UID)
+    {
         keep(ANNOTATIONS, &[ACCOUNT_UID]);
         keep("/data", &["token", "ca.crt"]);
     }
     if is_replaced && key.is("services") {
-        if [&edit.before, &after].iter().all(|it| !["", "None"].contains(&Service::of(it).spec().cluster_ip())) {
+        if [&edit.before, &after]
+            .iter()
+            .all(|it| !["", "None"].contains(&Service::of(it).spec().cluster_ip()))
+        {
             keep("/spec", &["clusterIP"]);
         }
         if !node_ports(&before).is_empty() {
-            node_ports(&after).into_iter().for_each(|port| restore_node_port(&mut before, &after, port));
+            node_ports(&after)
+                .into_iter()
+                .for_each(|port| restore_node_port(&mut before, &after, port));
         }
     }
     Edit { before, after }
@@ -293,7 +330,9 @@ pub fn revertible(key: &Key, edit: &Edit, is_exact: bool) -> Edit {
 /// Makes the fields with these prefixes in one map of `object` equal to those of `source`.
 fn copy_fields(object: &mut Value, source: &Value, map: &str, prefixes: &[&str]) {
     let is_copied = |name: &str| prefixes.iter().any(|prefix| name.starts_with(prefix));
-    let fields_of = |object: &Value| object.pointer(map).and_then(Value::as_object).cloned().unwrap_or_default();
+    let fields_of = |object: &Value| {
+        object.pointer(map).and_then(Value::as_object).cloned().unwrap_or_default()
+    };
     let mut fields = fields_of(object);
     fields.retain(|name, _| !is_copied(name));
     fields.extend(fields_of(source).into_iter().filter(|(name, _)| is_copied(name)));

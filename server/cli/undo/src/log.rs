@@ -29,14 +29,19 @@ impl Log {
         }
         self.keys.insert(change.uid.clone(), change.key.clone());
         let changes = self.by_key.entry(change.key.clone()).or_default();
-        if let Err(position) = changes.binary_search_by_key(&change.revision, |known| known.revision) {
+        if let Err(position) =
+            changes.binary_search_by_key(&change.revision, |known| known.revision)
+        {
             changes.insert(position, change);
         }
     }
 
     /// Follows a user's changes in a scope; everybody's if `user` is empty. Returns whether that adds any.
     pub fn follow(&mut self, scope: Key, user: &str, since: u64) -> bool {
-        let is_followed = self.unread.keys().any(|(known, of)| known.covers(&scope) && (of.is_empty() || of == user));
+        let is_followed = self
+            .unread
+            .keys()
+            .any(|(known, of)| known.covers(&scope) && (of.is_empty() || of == user));
         if !is_followed {
             self.unread.insert((scope, user.to_owned()), since);
         }
@@ -87,10 +92,16 @@ impl Log {
 
     /// Brings a custom object's changes into one served API version: the history has each in the storage version of its time.
     /// Returns whether any was in another.
-    pub async fn convert(&mut self, api: &dyn Api, key: &Key, resource: &Resource) -> Result<bool, Error> {
+    pub async fn convert(
+        &mut self,
+        api: &dyn Api,
+        key: &Key,
+        resource: &Resource,
+    ) -> Result<bool, Error> {
         let Some(changes) = self.by_key.get_mut(key) else { return Ok(false) };
-        let first =
-            changes.iter().find_map(|it| it.previous["apiVersion"].as_str().or(it.object["apiVersion"].as_str()));
+        let first = changes
+            .iter()
+            .find_map(|it| it.previous["apiVersion"].as_str().or(it.object["apiVersion"].as_str()));
         let served = resource.api_versions.iter().find(|version| Some(version.as_str()) == first);
         let Some(version) = served.or(resource.api_versions.first()) else { return Ok(false) };
         let mut is_changed = false;
@@ -102,7 +113,9 @@ impl Log {
                     continue;
                 }
                 is_changed = true;
-                if let Some(converted) = api.find(&format!("/trireme/at/{revision}{}", key.path(version))).await? {
+                if let Some(converted) =
+                    api.find(&format!("/trireme/at/{revision}{}", key.path(version))).await?
+                {
                     *object = converted;
                 } else {
                     change.is_unreadable |= !has_plain_conversion(api, key).await?;
@@ -118,5 +131,7 @@ impl Log {
 async fn has_plain_conversion(api: &dyn Api, key: &Key) -> Result<bool, Error> {
     let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{}", key.kind());
     let definition = api.find_visible(&path).await?;
-    Ok(definition.is_some_and(|it| !CustomResourceDefinition::of(&it).spec().conversion().webhook().is_present()))
+    Ok(definition.is_some_and(|it| {
+        !CustomResourceDefinition::of(&it).spec().conversion().webhook().is_present()
+    }))
 }

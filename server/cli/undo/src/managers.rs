@@ -19,7 +19,8 @@ pub fn has_undo(object: &Value) -> bool {
 
 /// Gives the fields that an undo manages to those who managed them in `earlier`.
 pub fn hand_back(live: &mut Value, earlier: &Value) {
-    let (own, mut entries): (Vec<_>, Vec<_>) = meta(live).managed_fields().iter().cloned().partition(is_undo);
+    let (own, mut entries): (Vec<_>, Vec<_>) =
+        meta(live).managed_fields().iter().cloned().partition(is_undo);
     let mut written = Value::Null;
     own.iter().for_each(|entry| add(&mut written, &entry.json()["fieldsV1"]));
     let is_equal = diff::fields(earlier, live).is_empty();
@@ -56,8 +57,10 @@ pub fn hand_back(live: &mut Value, earlier: &Value) {
 fn common(one: &Value, other: &Value) -> Option<Value> {
     let one = one.as_object()?;
     let other = other.as_object()?;
-    let shared: Map =
-        one.iter().filter_map(|(name, child)| Some((name.clone(), common(child, other.get(name)?)?))).collect();
+    let shared: Map = one
+        .iter()
+        .filter_map(|(name, child)| Some((name.clone(), common(child, other.get(name)?)?)))
+        .collect();
     let is_member = |set: &Map| set.is_empty() || set.contains_key(".");
     (!shared.is_empty() || is_member(one) && is_member(other)).then_some(Value::Object(shared))
 }

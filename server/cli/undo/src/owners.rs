@@ -17,7 +17,10 @@ use crate::wanted::{Goal, Wanted};
 /// The UIDs of the objects without which the cluster deletes this one.
 pub fn uids(object: &Value) -> impl Iterator<Item = &str> {
     let meta = meta(object);
-    meta.owner_references().iter().map(OwnerReference::uid).chain(meta.annotations().get(kinds::ACCOUNT_UID))
+    meta.owner_references()
+        .iter()
+        .map(OwnerReference::uid)
+        .chain(meta.annotations().get(kinds::ACCOUNT_UID))
 }
 
 pub fn has_pod(object: &Value) -> bool {
@@ -25,7 +28,10 @@ pub fn has_pod(object: &Value) -> bool {
 }
 
 fn has(object: &Value, owner: &OwnerReference) -> bool {
-    meta(object).owner_references().iter().any(|other| other.kind() == owner.kind() && other.name() == owner.name())
+    meta(object)
+        .owner_references()
+        .iter()
+        .any(|other| other.kind() == owner.kind() && other.name() == owner.name())
 }
 
 /// A StatefulSet gives a claim to a pod in order to delete it.
@@ -35,9 +41,12 @@ fn dooms(key: &Key, owner: &OwnerReference) -> bool {
 
 /// The former owners that an object should get back.
 pub fn former<'a>(key: &Key, wanted: &'a Wanted) -> Vec<&'a OwnerReference> {
-    let was_removed = |owner| wanted.edits.iter().any(|edit| has(&edit.before, owner) && !has(&edit.after, owner));
+    let was_removed = |owner| {
+        wanted.edits.iter().any(|edit| has(&edit.before, owner) && !has(&edit.after, owner))
+    };
     let all = meta(&wanted.object).owner_references().iter();
-    all.filter(|owner| !dooms(key, owner) && (wanted.goal != Goal::Fields || was_removed(owner))).collect()
+    all.filter(|owner| !dooms(key, owner) && (wanted.goal != Goal::Fields || was_removed(owner)))
+        .collect()
 }
 
 /// The owners that an object should have now. Former owners that do not exist are left out.
@@ -50,14 +59,19 @@ pub async fn wanted(
 ) -> Result<Vec<OwnerReference>, Error> {
     let mut owners = meta(live).owner_references().as_slice().to_vec();
     owners.retain(|owner| {
-        let was_added = wanted.edits.iter().any(|edit| !has(&edit.before, owner) && has(&edit.after, owner));
-        !(was_added && !has(&wanted.object, owner) || wanted.goal == Goal::Whole && dooms(key, owner))
+        let was_added =
+            wanted.edits.iter().any(|edit| !has(&edit.before, owner) && has(&edit.after, owner));
+        !(was_added && !has(&wanted.object, owner)
+            || wanted.goal == Goal::Whole && dooms(key, owner))
     });
     for owner in former(key, wanted) {
         // Another controller may have adopted the object.
-        let clashes = owner.controller() == Some(true) && owners.iter().any(|other| other.controller() == Some(true));
+        let clashes = owner.controller() == Some(true)
+            && owners.iter().any(|other| other.controller() == Some(true));
         let group = owner.api_version().split_once('/').map_or("", |(group, _)| group);
-        let resource = resources.iter().find(|it| it.about.kind() == owner.kind() && it.key("", "").group == group);
+        let resource = resources
+            .iter()
+            .find(|it| it.about.kind() == owner.kind() && it.key("", "").group == group);
         let Some(resource) = resource else { continue };
         if clashes || has(live, owner) {
             continue;
@@ -83,16 +97,20 @@ pub async fn uncollected(
     resources: &[Resource],
     owners: &BTreeSet<(String, String)>,
 ) -> Result<Vec<Key>, Error> {
-    let namespaces: BTreeSet<&str> = owners.iter().map(|(namespace, _)| namespace.as_str()).collect();
+    let namespaces: BTreeSet<&str> =
+        owners.iter().map(|(namespace, _)| namespace.as_str()).collect();
     let deleted: BTreeSet<&str> = owners.iter().map(|(_, uid)| uid.as_str()).collect();
     let mut found = Vec::new();
     for namespace in namespaces {
         let is_collected = |resource: &&Resource| {
             let key = resource.key(namespace, "");
-            key.namespace == namespace && key.resource != "events" && resource.about.verbs().contains("delete")
+            key.namespace == namespace
+                && key.resource != "events"
+                && resource.about.verbs().contains("delete")
         };
         let collected: Vec<&Resource> = resources.iter().filter(is_collected).collect();
-        let paths: Vec<String> = collected.iter().map(|resource| resource.path(namespace, "")).collect();
+        let paths: Vec<String> =
+            collected.iter().map(|resource| resource.path(namespace, "")).collect();
         let lists: Vec<_> = paths.iter().map(|path| api.send(path, Request::Get)).collect();
         for (list, resource) in join_all(lists).await.into_iter().zip(collected) {
             let list = match list {
@@ -101,7 +119,8 @@ pub async fn uncollected(
                 list => list?,
             };
             let items = list["items"].as_array().into_iter().flatten();
-            let dependents = items.filter(|item| is_alive(item) && uids(item).any(|uid| deleted.contains(uid)));
+            let dependents =
+                items.filter(|item| is_alive(item) && uids(item).any(|uid| deleted.contains(uid)));
             found.extend(dependents.map(|item| resource.key(namespace, meta(item).name())));
         }
     }

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_json::Value;
 
 use crate::api::{Api, Error, Resource};
-use crate::change::{CLAIMS, Change, Key, NAMESPACES, STATEFUL_SETS, VOLUMES, is_alive, is_terminating, meta, quoted};
+use crate::change::{
+    CLAIMS, Change, Key, NAMESPACES, STATEFUL_SETS, VOLUMES, is_alive, is_terminating, meta, quoted,
+};
 use crate::choice::Choice;
 use crate::log::Log;
 use crate::target::{self, Target};
@@ -96,7 +98,10 @@ impl Action {
 impl Plan {
     /// Whether there is anything to write or to wait for.
     pub fn has_work(&self) -> bool {
-        !(self.steps.is_empty() && self.deleting.is_empty() && self.held.is_empty() && self.awaited.is_empty())
+        !(self.steps.is_empty()
+            && self.deleting.is_empty()
+            && self.held.is_empty()
+            && self.awaited.is_empty())
     }
 
     fn add(&mut self, key: &Key, action: Action, live: &Value, details: Vec<String>) {
@@ -137,10 +142,17 @@ impl<'a> Undo<'a> {
             let key = &change.key;
             let namespace = key.home();
             let reaches_others = change.is_deletion()
-                || change.is_creation() && (key.is_container() || key.is_custom() || !namespace.is_empty())
+                || change.is_creation()
+                    && (key.is_container() || key.is_custom() || !namespace.is_empty())
                 || !namespace.is_empty()
-                    && (key.is(STATEFUL_SETS) || key.is_custom() || choice.changes.len() > SINGLE_SCOPES_MAX);
-            log.follow(if reaches_others { Key::core("", namespace, "") } else { key.clone() }, "", since);
+                    && (key.is(STATEFUL_SETS)
+                        || key.is_custom()
+                        || choice.changes.len() > SINGLE_SCOPES_MAX);
+            log.follow(
+                if reaches_others { Key::core("", namespace, "") } else { key.clone() },
+                "",
+                since,
+            );
             if key.is_custom() && namespace.is_empty() {
                 log.follow(Key::core(CLAIMS, "", ""), "", since);
             }
@@ -173,7 +185,8 @@ impl<'a> Undo<'a> {
         }
         self.plan_terminating(&mut plan).await?;
         self.plan_deletions(&mut plan).await?;
-        let mut order: Vec<(&Key, &Wanted)> = self.target.iter().filter(|(_, it)| it.goal != Goal::Absent).collect();
+        let mut order: Vec<(&Key, &Wanted)> =
+            self.target.iter().filter(|(_, it)| it.goal != Goal::Absent).collect();
         order.sort_by_cached_key(|(key, wanted)| (kinds::stage(key), Reverse(self.depth(wanted))));
         for (key, wanted) in order {
             self.plan_object(key, wanted, &mut plan).await?;
@@ -197,17 +210,23 @@ impl<'a> Undo<'a> {
             let mut has_grown = false;
             for (key, wanted) in &self.target {
                 let is_whole = wanted.goal == Goal::Whole && !key.home().is_empty();
-                has_grown |=
-                    self.log.follow(if is_whole { Key::core("", key.home(), "") } else { key.clone() }, "", since);
+                has_grown |= self.log.follow(
+                    if is_whole { Key::core("", key.home(), "") } else { key.clone() },
+                    "",
+                    since,
+                );
                 if !key.namespace.is_empty() {
-                    has_grown |= self.log.follow(Key::core(NAMESPACES, "", &key.namespace), "", since);
+                    has_grown |=
+                        self.log.follow(Key::core(NAMESPACES, "", &key.namespace), "", since);
                 }
                 for user in self.finalizing_users(key, wanted) {
                     has_grown |= self.log.follow(Key::default(), &user, since);
                 }
                 if key.group.contains('.')
-                    && let Some(resource) =
-                        self.resources.iter().find(|it| it.about.name() == key.resource && it.key("", "").covers(key))
+                    && let Some(resource) = self
+                        .resources
+                        .iter()
+                        .find(|it| it.about.name() == key.resource && it.key("", "").covers(key))
                 {
                     has_grown |= self.log.convert(self.api, key, resource).await?;
                 }
@@ -230,7 +249,9 @@ impl<'a> Undo<'a> {
     }
 
     fn finalizing_users(&self, key: &Key, wanted: &Wanted) -> Vec<String> {
-        let (Goal::Whole, Some(deletion)) = (wanted.goal, self.deletion(key, wanted)) else { return Vec::new() };
+        let (Goal::Whole, Some(deletion)) = (wanted.goal, self.deletion(key, wanted)) else {
+            return Vec::new();
+        };
         finalizers::finalizing_users(&self.log, deletion).into_iter().map(str::to_owned).collect()
     }
 
@@ -246,14 +267,15 @@ impl<'a> Undo<'a> {
                 && !self.is_restored(&Key::core(NAMESPACES, "", &key.namespace))
                 && self.log.since(key, wanted.since).iter().any(|change| change.object.is_null())
         });
-        let owners = removed.map(|(key, wanted)| (key.namespace.clone(), meta(&wanted.object).uid().to_owned()));
+        let owners = removed
+            .map(|(key, wanted)| (key.namespace.clone(), meta(&wanted.object).uid().to_owned()));
         owners.filter(|owner| !self.collected.contains(owner)).collect()
     }
 
     /// An object's first owner that is restored too.
     fn restored_owner(&self, wanted: &Wanted) -> Option<(&Key, &Wanted)> {
-        let mut owners =
-            owners::uids(&wanted.object).filter_map(|uid| self.target.get_key_value(self.log.keys.get(uid)?));
+        let mut owners = owners::uids(&wanted.object)
+            .filter_map(|uid| self.target.get_key_value(self.log.keys.get(uid)?));
         owners.find(|(key, owner)| {
             owner.goal == Goal::Whole
                 && !kinds::is_derived(key, &owner.object)
@@ -287,7 +309,10 @@ impl<'a> Undo<'a> {
             if !foreign.is_empty() && !self.choice.removes_finalizers {
                 let advice = "if its controller is cleaning up, repeat the command when that is done; to skip the cleanup, \
                               stop the controller and add --remove-finalizers";
-                plan.held.push((key.clone(), format!("the finalizer {foreign} holds its deletion; {advice}")));
+                plan.held.push((
+                    key.clone(),
+                    format!("the finalizer {foreign} holds its deletion; {advice}"),
+                ));
             } else if !foreign.is_empty() || key.is(VOLUMES) && volumes::is_bound(live) {
                 plan.add(key, Action::Release, live, Vec::new());
             }
@@ -315,10 +340,14 @@ impl<'a> Undo<'a> {
 
     /// Deletes what the chosen changes created, unless that would take data or another person's work with it.
     async fn plan_deletions(&self, plan: &mut Plan) -> Result<(), Error> {
-        let is_foreign = |it: &&Change| !self.choice.has(it) && !it.is_by_undo() && !it.is_deletion() && it.is_work();
+        let is_foreign = |it: &&Change| {
+            !self.choice.has(it) && !it.is_by_undo() && !it.is_deletion() && it.is_work()
+        };
         let unwanted = self.target.iter().filter(|(_, wanted)| wanted.goal == Goal::Absent);
         let mut created: Vec<(&Change, &Value)> = unwanted
-            .filter_map(|(key, it)| Some((self.log.creation(key, it.since)?, self.log.present(key)?)))
+            .filter_map(|(key, it)| {
+                Some((self.log.creation(key, it.since)?, self.log.present(key)?))
+            })
             .collect();
         if created.is_empty() {
             return Ok(());
@@ -342,8 +371,10 @@ impl<'a> Undo<'a> {
                 continue;
             }
             if !holders_by_namespace.contains_key(key.home()) {
-                holders_by_namespace
-                    .insert(key.home(), data::holders(self.api, &self.log, &self.resources, key.home()).await?);
+                holders_by_namespace.insert(
+                    key.home(),
+                    data::holders(self.api, &self.log, &self.resources, key.home()).await?,
+                );
             }
             let work = foreign.iter().find(|it| {
                 it.revision >= creation.revision
@@ -352,18 +383,25 @@ impl<'a> Undo<'a> {
                         || owners::uids(&it.object).any(|uid| uid == creation.uid))
             });
             let data = match &holders_by_namespace[key.home()] {
-                _ if data::is_data_kind(key) => data::holds_data(key, live).then(|| format!("{key:#}")),
-                Some(holders) => {
-                    holders.iter().find(|(it, _)| *it == key || key.contains(it)).map(|(_, claim)| format!("{claim:#}"))
+                _ if data::is_data_kind(key) => {
+                    data::holds_data(key, live).then(|| format!("{key:#}"))
                 }
+                Some(holders) => holders
+                    .iter()
+                    .find(|(it, _)| *it == key || key.contains(it))
+                    .map(|(_, claim)| format!("{claim:#}")),
                 None => (key.is_container() || key.is(STATEFUL_SETS) || key.is_custom())
                     .then(|| "claims that you may not list".to_owned()),
             };
             let why = match (work, data) {
                 (Some(work), _) => format!("{} has {} {} since", work.user, work.verb(), work.key),
                 (_, Some(claim)) => format!("undo never deletes the data of {claim}"),
-                _ if self.choice.is_exact && creation.is_by_undo() => "an undo has restored it since".to_owned(),
-                _ if self.is_in_newer_namespace(key, self.target[key].since) && self.choice.is_exact => {
+                _ if self.choice.is_exact && creation.is_by_undo() => {
+                    "an undo has restored it since".to_owned()
+                }
+                _ if self.is_in_newer_namespace(key, self.target[key].since)
+                    && self.choice.is_exact =>
+                {
                     "it is in a newer namespace".to_owned()
                 }
                 _ => {
@@ -405,12 +443,21 @@ impl<'a> Undo<'a> {
             plan.fail(key, "its past cannot be read: its encryption key is gone, or its API version is not served");
         } else if self.is_in_newer_namespace(key, wanted.since) {
             let advice = "if it belongs to the same people, add --into-newer-namespace";
-            plan.fail(key, format!("the namespace {} has been created again since; {advice}", key.home()));
+            plan.fail(
+                key,
+                format!("the namespace {} has been created again since; {advice}", key.home()),
+            );
         } else if self.log.is_deleted(&namespace) && !self.is_restored(&namespace) {
-            plan.fail(key, format!("its namespace is deleted; first run: trireme undo {namespace}"));
+            plan.fail(
+                key,
+                format!("its namespace is deleted; first run: trireme undo {namespace}"),
+            );
         } else if !is_alive(&live) && wanted.goal != Goal::Whole {
             plan.fail(key, "it has been deleted since; undo that first");
-        } else if key.is(CLAIMS) && wanted.goal == Goal::Whole && volumes::is_bound_claim(&wanted.object) {
+        } else if key.is(CLAIMS)
+            && wanted.goal == Goal::Whole
+            && volumes::is_bound_claim(&wanted.object)
+        {
             self.plan_claim(key, wanted, &live, plan).await?;
         } else if is_alive(&live) {
             self.plan_update(key, wanted, &live, plan).await?;
@@ -428,8 +475,9 @@ impl<'a> Undo<'a> {
     fn is_skipped(&self, key: &Key, wanted: &Wanted, live: &Value, plan: &mut Plan) -> bool {
         let object = &wanted.object;
         if kinds::is_derived(key, object) {
-            let set =
-                self.restored_owner(wanted).filter(|(owner, _)| owner.is(STATEFUL_SETS) && self.log.is_deleted(owner));
+            let set = self
+                .restored_owner(wanted)
+                .filter(|(owner, _)| owner.is(STATEFUL_SETS) && self.log.is_deleted(owner));
             if self.is_named(key) {
                 plan.warn(key, "not restored: a controller creates it again");
             }
@@ -438,10 +486,11 @@ impl<'a> Undo<'a> {
                 || !set.is_some_and(|(_, set)| status::is_held_back(object, &set.object));
         }
         if data::requests_snapshot(key, object) {
-            let why =
-                "not restored: that would take a new snapshot; a retained one can be imported by its snapshotHandle";
+            let why = "not restored: that would take a new snapshot; a retained one can be imported by its snapshotHandle";
             // Backup tools expire snapshots all the time.
-            let is_expired = self.deletion(key, wanted).is_some_and(|it| it.is_by_program() && !it.is_by_system());
+            let is_expired = self
+                .deletion(key, wanted)
+                .is_some_and(|it| it.is_by_program() && !it.is_by_system());
             if is_expired && !self.is_named(key) {
                 plan.warn(key, why);
             } else {
@@ -454,21 +503,33 @@ impl<'a> Undo<'a> {
             plan.warn(key, "not restored: it had finished, and a newer one has its name");
             return true;
         }
-        let has_completed =
-            self.log.since(key, wanted.since).iter().any(|change| kinds::is_complete_job(key, &change.previous));
+        let has_completed = self
+            .log
+            .since(key, wanted.since)
+            .iter()
+            .any(|change| kinds::is_complete_job(key, &change.previous));
         if !is_alive(live) && (has_completed || kinds::has_finished(key, object)) {
             plan.warn(key, "not restored: it had finished, and would run again");
             return true;
         }
-        let is_dropped_by_owner =
-            kinds::is_revision(key, object) && !is_alive(live) && self.log.creation(key, wanted.since).is_some();
+        let is_dropped_by_owner = kinds::is_revision(key, object)
+            && !is_alive(live)
+            && self.log.creation(key, wanted.since).is_some();
         is_dropped_by_owner || wanted.goal == Goal::Owners
     }
 
-    async fn plan_creation(&self, key: &Key, wanted: &Wanted, live: &Value, plan: &mut Plan) -> Result<(), Error> {
+    async fn plan_creation(
+        &self,
+        key: &Key,
+        wanted: &Wanted,
+        live: &Value,
+        plan: &mut Plan,
+    ) -> Result<(), Error> {
         if let Some(owner) = owners::former(key, wanted).first()
             && self.restored_owner(wanted).is_none()
-            && owners::wanted(self.api, &self.resources, key, wanted, &Value::Null).await?.is_empty()
+            && owners::wanted(self.api, &self.resources, key, wanted, &Value::Null)
+                .await?
+                .is_empty()
         {
             let why = format!(
                 "not restored: its owner {}/{} is deleted; undo that",
@@ -485,13 +546,14 @@ impl<'a> Undo<'a> {
         if is_terminating(live) {
             plan.deleting.push((key.clone(), STILL_DELETING.to_owned()));
         } else if key.is(VOLUMES)
-            && let Some(removal) = self.log.of(key).last().filter(|it| volumes::is_released(&it.previous))
+            && let Some(removal) =
+                self.log.of(key).last().filter(|it| volumes::is_released(&it.previous))
             && let Some(loss) = volumes::data_loss(self.api, &removal.previous).await?
         {
             match loss {
-                DataLoss::Erased(node) => {
-                    plan.erased.push((key.clone(), volumes::erasure_warning(&node, &removal.previous)))
-                }
+                DataLoss::Erased(node) => plan
+                    .erased
+                    .push((key.clone(), volumes::erasure_warning(&node, &removal.previous))),
                 DataLoss::Final(why) => {
                     plan.fail(key, format!("{why}; restore it from a backup"));
                     return Ok(());
@@ -504,17 +566,28 @@ impl<'a> Undo<'a> {
 
     /// A claim's volume as it was; `null` if the user may not see it.
     pub(crate) async fn old_volume(&self, claim: &Wanted) -> Result<Value, Error> {
-        let path = format!("/trireme/at/{}{}", claim.since - 1, volumes::key_of(&claim.object).path("v1"));
+        let path =
+            format!("/trireme/at/{}{}", claim.since - 1, volumes::key_of(&claim.object).path("v1"));
         Ok(self.api.find_visible(&path).await?.unwrap_or_default())
     }
 
-    async fn plan_claim(&self, key: &Key, wanted: &Wanted, live: &Value, plan: &mut Plan) -> Result<(), Error> {
+    async fn plan_claim(
+        &self,
+        key: &Key,
+        wanted: &Wanted,
+        live: &Value,
+        plan: &mut Plan,
+    ) -> Result<(), Error> {
         let volume = volumes::name(&wanted.object);
         let mut details = vec![format!("with its volume {volume}")];
-        let later = self.log.since(key, wanted.since).iter().map(|change| volumes::name(&change.object));
+        let later =
+            self.log.since(key, wanted.since).iter().map(|change| volumes::name(&change.object));
         let newer: BTreeSet<&str> = later.filter(|name| !["", volume].contains(name)).collect();
         if newer.contains(volumes::name(live)) {
-            details.push(format!("its pods restart, and the newer volume {} is kept", volumes::name(live)));
+            details.push(format!(
+                "its pods restart, and the newer volume {} is kept",
+                volumes::name(live)
+            ));
         } else if is_terminating(live) {
             self.plan_retention(live, plan).await?;
         }
@@ -530,9 +603,9 @@ impl<'a> Undo<'a> {
                 }
                 self.plan_update(key, wanted, live, plan).await?;
             }
-            Next::Done | Next::Binding => {
-                plan.awaited.push((key.clone(), format!("it is not bound to {volume} yet; see its events")))
-            }
+            Next::Done | Next::Binding => plan
+                .awaited
+                .push((key.clone(), format!("it is not bound to {volume} yet; see its events"))),
             Next::Pending(why) => plan.fail(key, why),
             Next::Refuse(why) => {
                 plan.fail(key, why);
@@ -557,9 +630,16 @@ impl<'a> Undo<'a> {
         Ok(())
     }
 
-    async fn plan_update(&self, key: &Key, wanted: &Wanted, live: &Value, plan: &mut Plan) -> Result<(), Error> {
+    async fn plan_update(
+        &self,
+        key: &Key,
+        wanted: &Wanted,
+        live: &Value,
+        plan: &mut Plan,
+    ) -> Result<(), Error> {
         let earlier = &wanted.object;
-        let creation = if wanted.goal == Goal::Whole { self.log.creation(key, wanted.since) } else { None };
+        let creation =
+            if wanted.goal == Goal::Whole { self.log.creation(key, wanted.since) } else { None };
         if let Some(creation) = creation {
             if status::is_awaited(key, live, earlier) {
                 plan.awaited.push((key.clone(), "its controller has not seen it yet".to_owned()));
@@ -612,11 +692,14 @@ impl<'a> Undo<'a> {
             plan.warn(key, format!("{} has changed it since it came back", work.user));
         }
         if key.is("services") {
-            kinds::lost_allocations(&wanted.object, live).into_iter().for_each(|loss| plan.warn(key, loss));
+            kinds::lost_allocations(&wanted.object, live)
+                .into_iter()
+                .for_each(|loss| plan.warn(key, loss));
         }
         if key.is(VOLUMES)
             && volumes::is_bound(&wanted.object)
-            && let Some(claim) = self.api.find_visible(&volumes::claim_of(&wanted.object).path("v1")).await?
+            && let Some(claim) =
+                self.api.find_visible(&volumes::claim_of(&wanted.object).path("v1")).await?
             && volumes::name(&claim) == key.name
             && !(volumes::is_bound(live) && volumes::is_bound_claim(&claim))
         {
@@ -631,7 +714,8 @@ impl<'a> Undo<'a> {
             let owner = &reaction.edit.key;
             let key = &reaction.write.key;
             if reaction.adds_claim(&self.log)
-                && let Some(revert) = plan.steps.iter().position(|it| it.key == *owner && it.action == Action::Revert)
+                && let Some(revert) =
+                    plan.steps.iter().position(|it| it.key == *owner && it.action == Action::Revert)
             {
                 plan.steps.remove(revert);
                 plan.fail(
@@ -645,10 +729,17 @@ impl<'a> Undo<'a> {
                 && !self.target.contains_key(key)
                 && !self.choice.excludes(key)
             {
-                let advice = format!("undo --revision {} too, or add --exclude {key}", reaction.write.revision);
+                let advice = format!(
+                    "undo --revision {} too, or add --exclude {key}",
+                    reaction.write.revision
+                );
                 plan.fail(
                     key,
-                    format!("it was deleted after {} had {} {owner} too; {advice}", cause.user, cause.verb()),
+                    format!(
+                        "it was deleted after {} had {} {owner} too; {advice}",
+                        cause.user,
+                        cause.verb()
+                    ),
                 );
                 plan.unsafe_claims.push(key.clone());
             }
@@ -658,7 +749,8 @@ impl<'a> Undo<'a> {
     /// Notes what may belong to the target and is not in it.
     fn note_gaps(&self, plan: &mut Plan) {
         for (key, wanted) in self.target.iter().filter(|(_, wanted)| wanted.goal == Goal::Whole) {
-            let removal = self.log.since(key, wanted.since).iter().find(|change| change.object.is_null());
+            let removal =
+                self.log.since(key, wanted.since).iter().find(|change| change.object.is_null());
             let cleanup = wanted.since..removal.map_or(u64::MAX, |change| change.revision);
             let users = self.finalizing_users(key, wanted);
             if users.is_empty() {
@@ -681,12 +773,20 @@ impl<'a> Undo<'a> {
                     other.revision,
                     quoted(&other.key.to_string())
                 );
-                plan.fail(&other.key, format!("{} deleted it while finalizing {key}; {advice}", other.user));
+                plan.fail(
+                    &other.key,
+                    format!("{} deleted it while finalizing {key}; {advice}", other.user),
+                );
             }
         }
-        for (key, revision) in self.log.purged.iter().filter(|(key, _)| !self.choice.excludes(key) && !key.is("pods")) {
-            let why = format!("its changes up to revision {revision} are purged, and cannot be undone");
-            if self.target.contains_key(key) || self.is_restored(&Key::core(NAMESPACES, "", &key.namespace)) {
+        for (key, revision) in
+            self.log.purged.iter().filter(|(key, _)| !self.choice.excludes(key) && !key.is("pods"))
+        {
+            let why =
+                format!("its changes up to revision {revision} are purged, and cannot be undone");
+            if self.target.contains_key(key)
+                || self.is_restored(&Key::core(NAMESPACES, "", &key.namespace))
+            {
                 plan.fail(key, format!("{why}; check it, and leave it out with --exclude"));
             } else {
                 plan.warn(key, why);

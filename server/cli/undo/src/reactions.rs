@@ -19,10 +19,16 @@ pub struct Reaction<'a> {
 /// The reactions that concern data, or the Secrets that open it, the oldest first for each object.
 pub fn find<'a>(log: &'a Log, choice: &Choice) -> Vec<Reaction<'a>> {
     let is_chosen_edit = |it: &Change| it.is_update() && is_alive(&it.object) && choice.has(it);
-    let edited = log.by_key.iter().filter(|(key, changes)| key.is_custom() && changes.iter().any(is_chosen_edit));
+    let edited = log
+        .by_key
+        .iter()
+        .filter(|(key, changes)| key.is_custom() && changes.iter().any(is_chosen_edit));
     let edited: Vec<_> = edited.collect();
-    let dependents = log.by_key.iter().filter(|(key, _)| data::is_data_kind(key) || key.is("secrets"));
-    let writes = dependents.flat_map(|(_, changes)| changes).filter(|it| it.is_creation() || it.is_deletion());
+    let dependents =
+        log.by_key.iter().filter(|(key, _)| data::is_data_kind(key) || key.is("secrets"));
+    let writes = dependents
+        .flat_map(|(_, changes)| changes)
+        .filter(|it| it.is_creation() || it.is_deletion());
 
     let mut reactions = Vec::new();
     for write in writes.filter(|it| it.is_by_program() && !it.is_by_undo()) {
@@ -33,13 +39,21 @@ pub fn find<'a>(log: &'a Log, choice: &Choice) -> Vec<Reaction<'a>> {
         let ancestors = data::ancestors(log, object);
         // Some operators track their claims by label, so that the claims outlive their owner.
         let is_labelled = |owner: &Key| {
-            !write.is_by_system() && owner.namespace == write.key.namespace && finalizers::names(object, &owner.name)
+            !write.is_by_system()
+                && owner.namespace == write.key.namespace
+                && finalizers::names(object, &owner.name)
         };
-        for (_, changes) in edited.iter().filter(|(owner, _)| ancestors.contains(owner) || is_labelled(owner)) {
+        for (_, changes) in
+            edited.iter().filter(|(owner, _)| ancestors.contains(owner) || is_labelled(owner))
+        {
             let earlier = &changes[..changes.partition_point(|it| it.revision < write.revision)];
             let Some(position) = earlier.iter().rposition(is_chosen_edit) else { continue };
             let other_cause = earlier[position..].iter().rfind(|it| {
-                it.is_work() && !it.is_by_undo() && !choice.has(it) && it.user != write.user && !it.is_of_metadata()
+                it.is_work()
+                    && !it.is_by_undo()
+                    && !choice.has(it)
+                    && it.user != write.user
+                    && !it.is_of_metadata()
             });
             reactions.push(Reaction { edit: &earlier[position], write, other_cause });
         }

@@ -27,7 +27,9 @@ pub fn is_held_back(pod: &Value, set: &Value) -> bool {
 
 /// Whether the controller's first status is still to come, which would replace a restored one.
 pub fn is_awaited(key: &Key, live: &Value, earlier: &Value) -> bool {
-    key.is(STATEFUL_SETS) && is_in_rollout(earlier) && StatefulSet::of(live).status().update_revision().is_empty()
+    key.is(STATEFUL_SETS)
+        && is_in_rollout(earlier)
+        && StatefulSet::of(live).status().update_revision().is_empty()
 }
 
 /// Whether an object that was created again lacks such status.
@@ -38,8 +40,10 @@ pub fn is_missing(key: &Key, live: &Value, earlier: &Value) -> bool {
     }
     if key.is(STATEFUL_SETS) {
         let set = StatefulSet::of(live);
-        let is_complete = set.status().updated_replicas().unwrap_or(0) >= set.spec().replicas().unwrap_or(1);
-        let is_same = set.status().update_revision() == StatefulSet::of(earlier).status().update_revision();
+        let is_complete =
+            set.status().updated_replicas().unwrap_or(0) >= set.spec().replicas().unwrap_or(1);
+        let is_same =
+            set.status().update_revision() == StatefulSet::of(earlier).status().update_revision();
         return is_same && is_in_rollout(earlier) && !is_in_rollout(live) && !is_complete;
     }
     key.is_custom() && live["status"].is_null() && !earlier["status"].is_null()

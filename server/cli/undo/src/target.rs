@@ -41,31 +41,40 @@ impl Resolver<'_> {
     }
 
     fn edits(&self, changes: &[Change]) -> Vec<Edit> {
-        let updates = changes.iter().filter(|it| it.is_update() && is_alive(&it.object) && self.choice.has(it));
+        let updates = changes
+            .iter()
+            .filter(|it| it.is_update() && is_alive(&it.object) && self.choice.has(it));
         updates.map(|it| Edit { before: it.previous.clone(), after: it.object.clone() }).collect()
     }
 
     fn add_chosen(&mut self) {
         for (key, changes) in &self.log.by_key {
-            let Some(first) = changes.iter().find(|change| self.choice.has(change)) else { continue };
+            let Some(first) = changes.iter().find(|change| self.choice.has(change)) else {
+                continue;
+            };
             let since = self.cause(first);
             let object = self.log.since(key, since)[0].previous.clone();
             let goal = if is_alive(&object) { Goal::Fields } else { Goal::Absent };
             let wanted = Wanted::new(goal, object, since);
-            self.target
-                .insert(key.clone(), Wanted { edits: self.edits(changes), is_exact: self.choice.is_exact, ..wanted });
+            self.target.insert(
+                key.clone(),
+                Wanted { edits: self.edits(changes), is_exact: self.choice.is_exact, ..wanted },
+            );
         }
     }
 
     /// Wants an object whole, as it was before a revision. Returns whether that is new.
     fn add_whole(&mut self, key: &Key, cause: u64) -> bool {
         let later = self.log.since(key, cause);
-        let Some(mut object) = later.first().map(|change| change.previous.clone()) else { return false };
+        let Some(mut object) = later.first().map(|change| change.previous.clone()) else {
+            return false;
+        };
         let known = self.target.get(key);
         // A claim outlasts its deletion for as long as a pod uses it.
         let existed = is_alive(&object) || key.is(CLAIMS) && !object.is_null();
-        let is_decided =
-            known.is_some_and(|known| known.goal == Goal::Whole && known.since <= cause || known.object.is_null());
+        let is_decided = known.is_some_and(|known| {
+            known.goal == Goal::Whole && known.since <= cause || known.object.is_null()
+        });
         if !existed || is_decided || self.choice.excludes(key) {
             return false;
         }
@@ -84,7 +93,11 @@ impl Resolver<'_> {
             }
             None => self.edits(changes),
         };
-        let wanted = Wanted { edits, is_exact: self.choice.is_exact, ..Wanted::new(Goal::Whole, object, cause) };
+        let wanted = Wanted {
+            edits,
+            is_exact: self.choice.is_exact,
+            ..Wanted::new(Goal::Whole, object, cause)
+        };
         self.target.insert(key.clone(), wanted);
         true
     }
@@ -92,19 +105,26 @@ impl Resolver<'_> {
     /// Adds the objects whose deletion is chosen, and all that went with them.
     fn add_deleted(&mut self) {
         let log = self.log;
-        let deletions: Vec<&Change> = log.by_key.values().flatten().filter(|change| change.is_deletion()).collect();
+        let deletions: Vec<&Change> =
+            log.by_key.values().flatten().filter(|change| change.is_deletion()).collect();
         let mut dependents: BTreeMap<&str, Vec<&Change>> = BTreeMap::new();
         // What a person has deleted in the meantime was not meant to stay. An operator may delete its own dependents.
-        for deletion in deletions.iter().filter(|it| it.is_by_program() && !planted!(UndoForgetsDependents)) {
-            owners::uids(&deletion.previous).for_each(|owner| dependents.entry(owner).or_default().push(deletion));
+        for deletion in
+            deletions.iter().filter(|it| it.is_by_program() && !planted!(UndoForgetsDependents))
+        {
+            owners::uids(&deletion.previous)
+                .for_each(|owner| dependents.entry(owner).or_default().push(deletion));
         }
         let by_operators: Vec<&Change> = deletions
             .iter()
             .copied()
             .filter(|it| it.is_by_program() && !it.is_by_system() && !self.choice.has(it))
             .collect();
-        let mut queue: Vec<(&Change, u64)> =
-            deletions.iter().filter(|it| self.choice.has(it)).map(|it| (*it, self.cause(it))).collect();
+        let mut queue: Vec<(&Change, u64)> = deletions
+            .iter()
+            .filter(|it| self.choice.has(it))
+            .map(|it| (*it, self.cause(it)))
+            .collect();
         // The earliest cause is taken first, and decides the version.
         queue.sort_by_key(|(deletion, _)| Reverse(deletion.revision));
         while let Some((deletion, cause)) = queue.pop() {
@@ -114,7 +134,8 @@ impl Resolver<'_> {
             }
             let mut reactions = dependents.remove(deletion.uid.as_str()).unwrap_or_default();
             if key.is("services") {
-                let endpoints = log.since(&Key::core("endpoints", &key.namespace, &key.name), cause);
+                let endpoints =
+                    log.since(&Key::core("endpoints", &key.namespace, &key.name), cause);
                 reactions.extend(endpoints.iter().find(|change| change.is_deletion()));
             }
             // Some operators clean up by label, without owner references or a finalizer.
@@ -128,11 +149,12 @@ impl Resolver<'_> {
             }
             let finalizing = finalizers::finalizing_users(log, deletion);
             if key.is_container() || !finalizing.is_empty() {
-                let removal = log.since(key, deletion.revision).iter().find(|change| change.object.is_null());
+                let removal =
+                    log.since(key, deletion.revision).iter().find(|change| change.object.is_null());
                 let end = removal.map_or(u64::MAX, |change| change.revision);
                 reactions.extend(deletions.iter().filter(|other| {
-                    let is_cleanup =
-                        finalizing.contains(&other.user.as_str()) && finalizers::names(&other.previous, &key.name);
+                    let is_cleanup = finalizing.contains(&other.user.as_str())
+                        && finalizers::names(&other.previous, &key.name);
                     other.revision <= end && (key.contains(&other.key) || is_cleanup)
                 }));
             }
@@ -144,8 +166,11 @@ impl Resolver<'_> {
     fn add_claims(&mut self) {
         let log = self.log;
         for set in log.by_key.keys().filter(|key| key.is(STATEFUL_SETS)) {
-            let owner_keys = owners::uids(&log.of(set)[0].previous).filter_map(|uid| log.keys.get(uid));
-            let Some(wanted) = [set].into_iter().chain(owner_keys).find_map(|key| self.target.get(key)) else {
+            let owner_keys =
+                owners::uids(&log.of(set)[0].previous).filter_map(|uid| log.keys.get(uid));
+            let Some(wanted) =
+                [set].into_iter().chain(owner_keys).find_map(|key| self.target.get(key))
+            else {
                 continue;
             };
             let since = log
@@ -153,14 +178,22 @@ impl Resolver<'_> {
                 .iter()
                 .find(|it| self.choice.has(it))
                 .map_or(wanted.since, |it| it.revision.min(wanted.since));
-            let is_own_edit = self.target.get(set).is_some_and(|own| own.goal == Goal::Fields && !own.is_exact);
+            let is_own_edit =
+                self.target.get(set).is_some_and(|own| own.goal == Goal::Fields && !own.is_exact);
             let changes = log.since(set, since);
-            if !changes.iter().any(|change| volumes::removes_pods(change) && (!is_own_edit || self.choice.has(change)))
-            {
+            if !changes.iter().any(|change| {
+                volumes::removes_pods(change) && (!is_own_edit || self.choice.has(change))
+            }) {
                 continue;
             }
-            for claim in log.by_key.keys().filter(|key| volumes::is_claim_of(&changes[0].previous, key)) {
-                if log.since(claim, since).iter().any(|it| !is_alive(&it.object) || owners::has_pod(&it.object)) {
+            for claim in
+                log.by_key.keys().filter(|key| volumes::is_claim_of(&changes[0].previous, key))
+            {
+                if log
+                    .since(claim, since)
+                    .iter()
+                    .any(|it| !is_alive(&it.object) || owners::has_pod(&it.object))
+                {
                     self.add_whole(claim, since);
                 }
             }
@@ -173,7 +206,9 @@ impl Resolver<'_> {
         deletions.retain(|it| it.write.is_deletion() && it.other_cause.is_none());
         let of_claims = deletions.iter().filter(|it| it.write.key.is(CLAIMS) && it.deletes_data());
         let edits: Vec<u64> = of_claims.map(|it| it.edit.revision).collect();
-        for deletion in deletions.iter().filter(|it| it.deletes_data() || edits.contains(&it.edit.revision)) {
+        for deletion in
+            deletions.iter().filter(|it| it.deletes_data() || edits.contains(&it.edit.revision))
+        {
             self.add_whole(&deletion.write.key, self.cause(deletion.edit));
         }
     }
@@ -182,18 +217,28 @@ impl Resolver<'_> {
     fn add_orphans(&mut self) {
         for (key, changes) in self.log.by_key.iter().filter(|(key, _)| !self.choice.excludes(key)) {
             let is_lost = |change: &Change, owner: &OwnerReference| {
-                let wanted = self.log.keys.get(owner.uid()).and_then(|owner| self.target.get(owner));
-                wanted.is_some_and(|wanted| wanted.goal == Goal::Whole && wanted.since <= change.revision)
-                    && owners::uids(&change.object).all(|kept| kept != owner.uid())
+                let wanted =
+                    self.log.keys.get(owner.uid()).and_then(|owner| self.target.get(owner));
+                wanted.is_some_and(|wanted| {
+                    wanted.goal == Goal::Whole && wanted.since <= change.revision
+                }) && owners::uids(&change.object).all(|kept| kept != owner.uid())
             };
-            let mut updates = changes.iter().filter(|change| change.is_update() && change.is_by_system());
-            let orphaning =
-                updates.find(|it| meta(&it.previous).owner_references().iter().any(|owner| is_lost(it, owner)));
-            let Some(orphaning) = orphaning.filter(|it| !kinds::is_derived(key, &it.previous)) else { continue };
+            let mut updates =
+                changes.iter().filter(|change| change.is_update() && change.is_by_system());
+            let orphaning = updates.find(|it| {
+                meta(&it.previous).owner_references().iter().any(|owner| is_lost(it, owner))
+            });
+            let Some(orphaning) = orphaning.filter(|it| !kinds::is_derived(key, &it.previous))
+            else {
+                continue;
+            };
             let new = || Wanted::new(Goal::Owners, orphaning.previous.clone(), orphaning.revision);
             let wanted = self.target.entry(key.clone()).or_insert_with(new);
             if wanted.goal == Goal::Fields {
-                wanted.edits.push(Edit { before: orphaning.previous.clone(), after: orphaning.object.clone() });
+                wanted.edits.push(Edit {
+                    before: orphaning.previous.clone(),
+                    after: orphaning.object.clone(),
+                });
             }
         }
     }

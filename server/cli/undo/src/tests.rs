@@ -22,11 +22,18 @@ struct World {
 }
 
 impl Api for World {
-    fn send<'a>(&'a self, path: &'a str, request: Request<'a>) -> BoxFuture<'a, Result<Value, Error>> {
+    fn send<'a>(
+        &'a self,
+        path: &'a str,
+        request: Request<'a>,
+    ) -> BoxFuture<'a, Result<Value, Error>> {
         assert!(matches!(request, Request::Get), "a write to {path}");
         let objects = if path.starts_with("/trireme/at/") { &self.initial } else { &self.objects };
-        let items: Vec<_> =
-            objects.iter().filter(|(key, _)| key.collection("v1") == path).map(|(_, it)| it.clone()).collect();
+        let items: Vec<_> = objects
+            .iter()
+            .filter(|(key, _)| key.collection("v1") == path)
+            .map(|(_, it)| it.clone())
+            .collect();
         let answer = match objects.iter().find(|(key, _)| path.ends_with(&key.path("v1"))) {
             Some((_, object)) => Ok(object.clone()),
             None if path.ends_with("claims") => Ok(json!({"items": items})),
@@ -35,9 +42,15 @@ impl Api for World {
         ready(answer).boxed()
     }
 
-    fn changes_since<'a>(&'a self, key: &'a Key, user: &'a str, since: u64) -> BoxFuture<'a, Result<Changes, Error>> {
-        let changes =
-            self.log.iter().filter(|it| it.revision >= since && key.covers(&it.key) && ["", &it.user].contains(&user));
+    fn changes_since<'a>(
+        &'a self,
+        key: &'a Key,
+        user: &'a str,
+        since: u64,
+    ) -> BoxFuture<'a, Result<Changes, Error>> {
+        let changes = self.log.iter().filter(|it| {
+            it.revision >= since && key.covers(&it.key) && ["", &it.user].contains(&user)
+        });
         ready(Ok((changes.cloned().collect(), self.log.len() as u64))).boxed()
     }
 
@@ -60,7 +73,9 @@ impl Api for World {
 fn key(text: &str) -> Key {
     let (kind, name) = text.split_once('/').unwrap();
     let (resource, group) = kind.split_once('.').unwrap_or((kind, ""));
-    let namespace = if ["namespaces", "customresourcedefinitions", "persistentvolumes", "nodes"].contains(&resource) {
+    let namespace = if ["namespaces", "customresourcedefinitions", "persistentvolumes", "nodes"]
+        .contains(&resource)
+    {
         ""
     } else {
         "shop"
@@ -98,7 +113,15 @@ impl World {
         if !object.is_null() {
             self.objects.push((key.clone(), object.clone()));
         }
-        self.log.push(Change { revision, user: user.to_owned(), key, uid, previous, object, ..Change::default() });
+        self.log.push(Change {
+            revision,
+            user: user.to_owned(),
+            key,
+            uid,
+            previous,
+            object,
+            ..Change::default()
+        });
         self
     }
 
@@ -107,7 +130,9 @@ impl World {
     }
 
     fn terminate(&mut self, user: &str, name: &str) -> &mut Self {
-        self.write(user, name, |object| object["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into())
+        self.write(user, name, |object| {
+            object["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into()
+        })
     }
 
     fn remove(&mut self, user: &str, names: &[&str]) -> &mut Self {
@@ -128,10 +153,16 @@ impl World {
         let mut undo = self.undo();
         let plan = undo.plan().now_or_never().unwrap().unwrap();
         let steps = plan.steps.iter().map(|step| format!("{:?} {}", step.action, step.key));
-        let notes =
-            [("Fail", &plan.problems), ("Note", &plan.warnings), ("Wait", &plan.deleting), ("Held", &plan.held)];
+        let notes = [
+            ("Fail", &plan.problems),
+            ("Note", &plan.warnings),
+            ("Wait", &plan.deleting),
+            ("Held", &plan.held),
+        ];
         let notes = notes.iter().flat_map(|(title, notes)| {
-            notes.iter().map(move |(key, why)| format!("{title} {key}: {}", why.split(';').next().unwrap()))
+            notes
+                .iter()
+                .map(move |(key, why)| format!("{title} {key}: {}", why.split(';').next().unwrap()))
         });
         assert_eq!(steps.chain(notes).collect::<Vec<_>>(), expected);
         undo.target
@@ -190,7 +221,10 @@ fn only_the_callers_undo_makes_a_newer_namespace_trusted() {
     ]);
     world.log[3].user = "admin".to_owned();
     // What came and went in the new namespace did not go with the old one.
-    world.set("bob", "secrets/new", json!(1)).remove("bob", &["secrets/new"]).expect(&["Restore configmaps/settings"]);
+    world
+        .set("bob", "secrets/new", json!(1))
+        .remove("bob", &["secrets/new"])
+        .expect(&["Restore configmaps/settings"]);
     world.set("bob", MAP, json!(2)).expect(&["Revert configmaps/settings"]);
     world.set("admin", MAP, json!(1)).log[7].client = "trireme-undo/1".to_owned();
     world.expect(&[]);
@@ -199,14 +233,20 @@ fn only_the_callers_undo_makes_a_newer_namespace_trusted() {
 #[test]
 fn an_owner_brings_back_only_what_went_with_it() {
     let mut world = workload();
-    world.remove("jane", &[WEB]).remove("bob", &[MAP]).remove(SYSTEM, &[SET]).terminate(SYSTEM, POD);
+    world
+        .remove("jane", &[WEB])
+        .remove("bob", &[MAP])
+        .remove(SYSTEM, &[SET])
+        .terminate(SYSTEM, POD);
     world.expect(&["Restore replicasets.apps/web-1", "Restore deployments.apps/web"]);
     world.terminate("bob", SHOP).expect(&[
         "Fail replicasets.apps/web-1: its namespace is deleted",
         "Fail deployments.apps/web: its namespace is deleted",
     ]);
 
-    workload().remove("jane", &[POD]).expect(&["Note pods/web-1-a: not restored: a controller creates it again"]);
+    workload()
+        .remove("jane", &[POD])
+        .expect(&["Note pods/web-1-a: not restored: a controller creates it again"]);
     workload()
         .remove("jane", &[SET])
         .remove("bob", &[WEB])
@@ -216,7 +256,9 @@ fn an_owner_brings_back_only_what_went_with_it() {
 #[test]
 fn orphans_get_their_owner_back() {
     let mut world = workload();
-    world.terminate("jane", WEB).write(SYSTEM, SET, |set| set["metadata"]["ownerReferences"] = Value::Null);
+    world
+        .terminate("jane", WEB)
+        .write(SYSTEM, SET, |set| set["metadata"]["ownerReferences"] = Value::Null);
     let target = world.remove(SYSTEM, &[WEB]).expect(&["Restore deployments.apps/web"]);
     assert_eq!(meta(&target[&key(SET)].object).owner_references()[0].uid(), WEB);
 }
@@ -225,8 +267,12 @@ fn orphans_get_their_owner_back() {
 fn custom_objects_go_with_their_definition_and_may_own_each_other() {
     const DEFINITION: &str = "customresourcedefinitions.apiextensions.k8s.io/dbs.example.com";
     let (a, b) = ("dbs.example.com/a", "dbs.example.com/b");
-    let mut world =
-        World::with(&[(DEFINITION, json!({})), (a, owned_by(b)), (b, owned_by(a)), ("secrets/s", owned_by(a))]);
+    let mut world = World::with(&[
+        (DEFINITION, json!({})),
+        (a, owned_by(b)),
+        (b, owned_by(a)),
+        ("secrets/s", owned_by(a)),
+    ]);
     world.terminate("jane", DEFINITION).remove(SYSTEM, &[a, b, DEFINITION, "secrets/s"]);
     world.expect(&[
         &format!("Restore {DEFINITION}"),
@@ -257,7 +303,10 @@ fn a_users_changes_are_taken_back_around_those_of_others() {
     assert_eq!(body(&target, MAP)["spec"], 1);
 
     let mut world = World::default();
-    world.write("jane", SHOP, |_| ()).set(SYSTEM, MAP, json!(1)).expect(&["Delete namespaces/shop"]);
+    world
+        .write("jane", SHOP, |_| ())
+        .set(SYSTEM, MAP, json!(1))
+        .expect(&["Delete namespaces/shop"]);
     world
         .set("bob", WEB, json!(1))
         .expect(&["Fail namespaces/shop: not deleted: bob has created deployments.apps/web since"]);
@@ -289,13 +338,18 @@ fn a_claim_gets_its_volume_or_stays_pending() {
             storage("csi.example.com", "Delete", "shop"),
             Some("its volume v is lost: its provisioner deletes the data with the claim"),
         ),
-        (storage("csi.example.com", "Retain", "bank"), Some("its volume v is lost: it was another claim's")),
+        (
+            storage("csi.example.com", "Retain", "bank"),
+            Some("its volume v is lost: it was another claim's"),
+        ),
         (World::with(&[(CLAIM, bound_claim())]), Some("you may not see the past of its volume")),
     ] {
         world.terminate("jane", CLAIM).remove(SYSTEM, &[CLAIM]);
         let target = match why {
             None => world.expect(&[&format!("Bind {CLAIM}")]),
-            Some(why) => world.expect(&[&format!("Restore {CLAIM}"), &format!("Fail {CLAIM}: {why}")]),
+            Some(why) => {
+                world.expect(&[&format!("Restore {CLAIM}"), &format!("Fail {CLAIM}: {why}")])
+            }
         };
         assert_eq!(body(&target, CLAIM)["spec"]["volumeName"], "v");
     }
@@ -305,7 +359,8 @@ fn a_claim_gets_its_volume_or_stays_pending() {
 fn an_erased_volume_returns_with_a_warning() {
     let erased = |release: &str| {
         let mut world = storage("trireme.io/local-path", "Delete", "shop");
-        world.initial[2].1["metadata"]["annotations"]["volume.kubernetes.io/selected-node"] = "n".into();
+        world.initial[2].1["metadata"]["annotations"]["volume.kubernetes.io/selected-node"] =
+            "n".into();
         let node = json!({
             "metadata": {"annotations": {"trireme.io/local-volumes": "/v"}},
             "status": {"nodeInfo": {"kubeletVersion": format!("v1.37.0-trireme-{release}")}},
@@ -347,12 +402,16 @@ fn a_deletion_spares_data_and_changes_after_the_plan() {
     world.objects[0].1["spec"] = 2.into();
     world.objects[0].1["metadata"]["resourceVersion"] = "2".into();
     let result = world.undo().converge(Duration::ZERO).now_or_never().unwrap().unwrap();
-    assert_eq!(result.problems, [(key(MAP), "delete failed: it has changed in between".to_owned())]);
+    assert_eq!(
+        result.problems,
+        [(key(MAP), "delete failed: it has changed in between".to_owned())]
+    );
 }
 
 #[test]
 fn managers_get_back_only_what_the_undo_wrote() {
-    let entry = |manager: &str, fields: Value| json!({"manager": manager, "fieldsV1": {"f:data": fields}});
+    let entry =
+        |manager: &str, fields: Value| json!({"manager": manager, "fieldsV1": {"f:data": fields}});
     let object = |b: u8, entries: &[Value]| json!({"metadata": {"managedFields": entries}, "data": {"a": 1, "b": b}});
     let bob = entry("bob", json!({"f:b": {}}));
     let mut live = object(2, &[entry("trireme-undo", json!({"f:a": {}})), bob.clone()]);
@@ -363,7 +422,8 @@ fn managers_get_back_only_what_the_undo_wrote() {
 #[test]
 fn finished_work_does_not_run_again() {
     let labels = json!({"labels": {"controller-uid": "old", "app": "a"}});
-    let running = json!({"metadata": labels, "spec": {"selector": {}, "template": {"metadata": labels}}});
+    let running =
+        json!({"metadata": labels, "spec": {"selector": {}, "template": {"metadata": labels}}});
     let done = json!({"status": {"conditions": [{"type": "Complete", "status": "True"}]}});
     let mut world = World::with(&[("jobs.batch/done", done), ("jobs.batch/running", running)]);
     world.remove("jane", &["jobs.batch/done", "jobs.batch/running"]);
@@ -381,8 +441,7 @@ fn finished_work_does_not_run_again() {
 #[test]
 fn a_secret_whose_key_is_gone_is_left_alone() {
     for operation in ["update", "delete"] {
-        let item =
-            json!({"revision": "1", "resource": "secrets", "name": "s", "operation": operation, "unreadable": true});
+        let item = json!({"revision": "1", "resource": "secrets", "name": "s", "operation": operation, "unreadable": true});
         let change = Change { user: "jane".to_owned(), ..Change::read(&item) };
         World { log: vec![change], ..World::default() }.expect(&[
             "Fail secrets/s: its past cannot be read: its encryption key is gone, or its API version is not served",
@@ -395,18 +454,27 @@ fn a_name_stands_for_the_last_accident() {
     let chosen = |world: &World| last_change(&world.log).map(|change| change.revision);
     let mut world = workload();
     assert_eq!(chosen(world.set("bob", WEB, json!(2)).set(SYSTEM, WEB, json!(3))), Some(1));
-    assert_eq!(chosen(world.set("system:serviceaccount:kube-system:deployer", WEB, json!(4))), Some(3));
+    assert_eq!(
+        chosen(world.set("system:serviceaccount:kube-system:deployer", WEB, json!(4))),
+        Some(3)
+    );
     assert_eq!(chosen(world.set("system:admin", WEB, json!(5))), Some(4));
     world.set("bob", WEB, json!(4)).log[4].client = "trireme-undo/1".to_owned();
     assert_eq!(chosen(&world), Some(4));
-    assert_eq!(chosen(world.terminate(SYSTEM, WEB).remove("bob", &[WEB]).set("bob", WEB, json!(2))), Some(6));
+    assert_eq!(
+        chosen(world.terminate(SYSTEM, WEB).remove("bob", &[WEB]).set("bob", WEB, json!(2))),
+        Some(6)
+    );
 }
 
 #[test]
 fn what_an_operator_cleaned_up_by_label_comes_back() {
     let labelled = |name: &str| json!({"metadata": {"labels": {"cluster": name}}});
-    let mut world =
-        World::with(&[("dbs.example.com/a", json!({})), ("secrets/x", labelled("a")), ("secrets/y", labelled("b"))]);
+    let mut world = World::with(&[
+        ("dbs.example.com/a", json!({})),
+        ("secrets/x", labelled("a")),
+        ("secrets/y", labelled("b")),
+    ]);
     world
         .remove("jane", &["dbs.example.com/a"])
         .remove("system:serviceaccount:db:operator", &["secrets/x", "secrets/y"]);
@@ -439,7 +507,9 @@ fn a_claim_returns_with_the_edit_that_caused_its_deletion() {
         world.set("jane", DATABASE, json!({"shards": 1}));
         world
     };
-    scaled_down().remove(OPERATOR, &[CLAIM]).expect(&["Bind persistentvolumeclaims/data", "Revert dbs.example.com/a"]);
+    scaled_down()
+        .remove(OPERATOR, &[CLAIM])
+        .expect(&["Bind persistentvolumeclaims/data", "Revert dbs.example.com/a"]);
     scaled_down().remove("bob", &[CLAIM]).expect(&["Revert dbs.example.com/a"]);
     scaled_down().set("bob", DATABASE, json!({"shards": 1, "version": 2})).remove(OPERATOR, &[CLAIM]).expect(&[
         "Revert dbs.example.com/a",

@@ -8,12 +8,14 @@ use api_types::View;
 use api_types::apps::StatefulSet;
 use api_types::core::PersistentVolumeReclaimPolicy::{Delete, Retain};
 use api_types::core::{
-    Node, ObjectReference, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimPhase, PersistentVolumePhase,
-    Pod,
+    Node, ObjectReference, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimPhase,
+    PersistentVolumePhase, Pod,
 };
 
 use crate::api::{Api, Error};
-use crate::change::{CLAIMS, Change, Key, STATEFUL_SETS, VOLUMES, is_alive, is_terminating, meta, meta_mut};
+use crate::change::{
+    CLAIMS, Change, Key, STATEFUL_SETS, VOLUMES, is_alive, is_terminating, meta, meta_mut,
+};
 use crate::kinds;
 
 /// The annotation of a volume that is retained only until its claim is back.
@@ -109,8 +111,14 @@ pub fn is_claim_of(set: &Value, claim: &Key) -> bool {
     claim.is(CLAIMS)
         && claim.namespace == meta(set).namespace()
         && StatefulSet::of(set).spec().volume_claim_templates().iter().any(|template| {
-            let ordinal = claim.name.strip_prefix(&format!("{}-{}-", template.metadata().name(), meta(set).name()));
-            ordinal.and_then(|text| text.parse().ok()).is_some_and(|ordinal| ordinals(set).contains(&ordinal))
+            let ordinal = claim.name.strip_prefix(&format!(
+                "{}-{}-",
+                template.metadata().name(),
+                meta(set).name()
+            ));
+            ordinal
+                .and_then(|text| text.parse().ok())
+                .is_some_and(|ordinal| ordinals(set).contains(&ordinal))
         })
 }
 
@@ -118,8 +126,11 @@ pub fn is_claim_of(set: &Value, claim: &Key) -> bool {
 pub fn update_deletes_data(key: &Key, live: &Value, new: &Value) -> bool {
     if key.is(STATEFUL_SETS) {
         let spec = StatefulSet::of(new).spec();
-        let deletes_claims = spec.persistent_volume_claim_retention_policy().when_scaled() == "Delete";
-        return deletes_claims && !spec.volume_claim_templates().is_empty() && loses_ordinals(live, new);
+        let deletes_claims =
+            spec.persistent_volume_claim_retention_policy().when_scaled() == "Delete";
+        return deletes_claims
+            && !spec.volume_claim_templates().is_empty()
+            && loses_ordinals(live, new);
     }
     let stays_bound = is_bound(live) && claim_ref(new).uid() == claim_ref(live).uid();
     key.is(VOLUMES) && goes_with_claim(new) && !claim_ref(new).uid().is_empty() && !stays_bound
@@ -161,7 +172,9 @@ pub async fn data_loss(api: &dyn Api, volume: &Value) -> Result<Option<DataLoss>
 pub fn erasure_warning(node: &str, volume: &Value) -> String {
     let volume = PersistentVolume::of(volume);
     if local_path::was_mounted(volume) == Some(false) {
-        return format!("{node} no longer has its data; no pod had run with it, so it starts empty");
+        return format!(
+            "{node} no longer has its data; no pod had run with it, so it starts empty"
+        );
     }
     let spec = volume.spec();
     let path = spec.local().present().map_or(spec.host_path().path(), |local| local.path());
@@ -180,7 +193,10 @@ async fn obstacle(
     claim: &Value,
 ) -> Result<Option<String>, Error> {
     if old.is_null() {
-        return Ok(Some("you may not see the past of its volume; ask an administrator to repeat this undo".to_owned()));
+        return Ok(Some(
+            "you may not see the past of its volume; ask an administrator to repeat this undo"
+                .to_owned(),
+        ));
     }
     let uid = meta(claim).uid();
     let mut advice = "restore the volume from a backup, or create the claim again without volumeName for an empty one";
@@ -212,7 +228,10 @@ async fn users(api: &dyn Api, claim: &Key) -> Result<Vec<Value>, Error> {
     let mut pods = api.list("pods", &claim.namespace).await?.unwrap_or_default();
     pods.retain(|pod| {
         let spec = Pod::of(pod).spec();
-        let mounts = spec.volumes().iter().any(|volume| volume.persistent_volume_claim().claim_name() == claim.name);
+        let mounts = spec
+            .volumes()
+            .iter()
+            .any(|volume| volume.persistent_volume_claim().claim_name() == claim.name);
         mounts && is_alive(pod) && !spec.node_name().is_empty()
     });
     Ok(pods)
@@ -225,12 +244,16 @@ pub async fn next(api: &dyn Api, key: &Key, wanted: &Value, old: &Value) -> Resu
     let mut claim = api.find(&key.path("v1")).await?.unwrap_or_default();
     let uid = meta(&claim).uid().to_owned();
     let names_volume = name(&claim) == volume_key.name;
-    let claim_goes = || Next::Wait("it is still being deleted; see the pods that use it".to_owned());
+    let claim_goes =
+        || Next::Wait("it is still being deleted; see the pods that use it".to_owned());
     if names_volume && is_alive(&claim) && is_bound_claim(&claim) {
-        let is_retained = |it: &Value| is_alive(it) && meta(it).annotations().contains_key(RETAINED);
+        let is_retained =
+            |it: &Value| is_alive(it) && meta(it).annotations().contains_key(RETAINED);
         let Some(mut volume) = volume.filter(is_retained) else { return Ok(Next::Done) };
         meta_mut(&mut volume).annotations_mut().remove(RETAINED);
-        PersistentVolume::of_mut(&mut volume).spec_mut().set_persistent_volume_reclaim_policy(Delete);
+        PersistentVolume::of_mut(&mut volume)
+            .spec_mut()
+            .set_persistent_volume_reclaim_policy(Delete);
         return Ok(Next::Update(volume_key, volume));
     }
     if let Some(why) = obstacle(api, key, old, volume.as_ref(), &claim).await? {
@@ -250,7 +273,9 @@ pub async fn next(api: &dyn Api, key: &Key, wanted: &Value, old: &Value) -> Resu
             return Ok(Next::Update(volume_key, volume));
         }
         if is_terminating(&volume) {
-            return Ok(Next::Refuse(format!("its volume is deleted too; first run: trireme undo {volume_key}")));
+            return Ok(Next::Refuse(format!(
+                "its volume is deleted too; first run: trireme undo {volume_key}"
+            )));
         }
         if !meta(&claim).finalizers().contains(PROTECTION) {
             return Ok(claim_goes());
@@ -270,7 +295,9 @@ pub async fn next(api: &dyn Api, key: &Key, wanted: &Value, old: &Value) -> Resu
     Ok(match () {
         () if claim.is_null() => Next::CreateClaim(None),
         () if names_volume => Next::Binding,
-        () if !name(&claim).is_empty() => remove_replacement(api, key, claim).await?.unwrap_or_else(claim_goes),
+        () if !name(&claim).is_empty() => {
+            remove_replacement(api, key, claim).await?.unwrap_or_else(claim_goes)
+        }
         () if is_terminating(&claim) => claim_goes(),
         () => {
             PersistentVolumeClaim::of_mut(&mut claim).spec_mut().set_volume_name(&volume_key.name);
@@ -284,11 +311,16 @@ pub async fn next(api: &dyn Api, key: &Key, wanted: &Value, old: &Value) -> Resu
 async fn remove_replacement(api: &dyn Api, key: &Key, claim: Value) -> Result<Option<Next>, Error> {
     let mut pods = users(api, key).await?;
     if let Some(pod) = pods.iter().find(|pod| !kinds::has_controller(pod)) {
-        let why = format!("it has a newer volume, which the pod {} uses; delete that pod first", meta(pod).name());
+        let why = format!(
+            "it has a newer volume, which the pod {} uses; delete that pod first",
+            meta(pod).name()
+        );
         return Ok(Some(Next::Refuse(why)));
     }
-    if let Some(mut newer) =
-        api.find(&key_of(&claim).path("v1")).await?.filter(|it| goes_with_claim(it) && claim_of(it) == *key)
+    if let Some(mut newer) = api
+        .find(&key_of(&claim).path("v1"))
+        .await?
+        .filter(|it| goes_with_claim(it) && claim_of(it) == *key)
     {
         retain(&mut newer, false);
         return Ok(Some(Next::Update(key_of(&claim), newer)));
@@ -296,5 +328,7 @@ async fn remove_replacement(api: &dyn Api, key: &Key, claim: Value) -> Result<Op
     if is_alive(&claim) {
         return Ok(Some(Next::Delete(key.clone(), claim)));
     }
-    Ok(pods.pop().map(|pod| Next::Delete(Key::core("pods", &key.namespace, meta(&pod).name()), pod)))
+    Ok(pods
+        .pop()
+        .map(|pod| Next::Delete(Key::core("pods", &key.namespace, meta(&pod).name()), pod)))
 }

@@ -41,13 +41,16 @@ impl Wanted {
     pub fn applied_to(&self, key: &Key, live: &Value) -> (Value, Vec<String>) {
         let whole = Edit { before: self.object.clone(), after: live.clone() };
         let edits = if self.is_exact { std::slice::from_ref(&whole) } else { &self.edits };
-        let edits: Vec<Edit> = edits.iter().map(|edit| kinds::revertible(key, edit, self.is_exact)).collect();
+        let edits: Vec<Edit> =
+            edits.iter().map(|edit| kinds::revertible(key, edit, self.is_exact)).collect();
         let mut object = live.clone();
         let taints = kinds::take_condition_taints(key, &mut object);
         let unchanged = object.clone();
         let mut kept = diff::revert(&mut object, &edits);
         let different = diff::fields(&self.object, &object);
-        kept.retain(|field| different.iter().any(|other| other.starts_with(field) || field.starts_with(other)));
+        kept.retain(|field| {
+            different.iter().any(|other| other.starts_with(field) || field.starts_with(other))
+        });
         if object == unchanged {
             return (live.clone(), kept);
         }

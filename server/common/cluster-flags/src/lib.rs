@@ -49,14 +49,20 @@ impl KubeconfigArgs {
     /// # Errors
     /// When it has no credentials.
     pub fn options_of(&self, current: &KubeContext) -> Result<api_kube::Options> {
-        let direct = current.options(self.endpoints(current)?).context("cannot use the kubeconfig")?;
+        let direct =
+            current.options(self.endpoints(current)?).context("cannot use the kubeconfig")?;
         Ok(api_kube::Options { routing: self.routing(current), ..direct })
     }
 
     /// The context's proxy and server name. As in kubectl, `--server` drops the name and keeps the proxy.
     pub fn routing(&self, current: &KubeContext) -> Routing {
-        let server_name = if self.servers.is_empty() { current.cluster.tls_server_name.clone() } else { None };
-        Routing { server_name, proxy_url: current.cluster.proxy_url.clone(), ..Routing::for_command() }
+        let server_name =
+            if self.servers.is_empty() { current.cluster.tls_server_name.clone() } else { None };
+        Routing {
+            server_name,
+            proxy_url: current.cluster.proxy_url.clone(),
+            ..Routing::for_command()
+        }
     }
 
     /// The addresses of `--server`, or else that of the context.
@@ -81,7 +87,8 @@ impl KubeconfigArgs {
 
     /// The chosen kubeconfig files, separated by `:`.
     pub fn files(&self) -> Result<PathBuf> {
-        let is_plugin = std::env::args_os().next().is_some_and(|name| Path::new(&name).ends_with(PLUGIN));
+        let is_plugin =
+            std::env::args_os().next().is_some_and(|name| Path::new(&name).ends_with(PLUGIN));
         Ok(match self.named().filter(|list| !list.is_empty()) {
             Some(list) => list.into(),
             None if !is_plugin && Path::new(LOCAL).exists() => LOCAL.into(),
@@ -92,15 +99,24 @@ impl KubeconfigArgs {
 
     /// The value of `--kubeconfig`, or else of `KUBECONFIG`.
     pub fn named(&self) -> Option<OsString> {
-        self.kubeconfig.clone().or_else(|| std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty()))
+        self.kubeconfig
+            .clone()
+            .or_else(|| std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty()))
     }
 }
 
 /// A client of the masters' gRPC API, with the same certificate and routing. `deadline` limits each call.
 pub fn grpc_client(access: api_kube::Options, deadline: Duration) -> Result<api_client::Client> {
-    let tls = api_client::Tls { ca_pem: access.ca_pem, cert_pem: access.cert_pem, key_pem: access.key_pem };
-    let mut config =
-        api_client::Config::from(api_client::Options { masters: access.endpoints, tls: Some(tls), deadline });
+    let tls = api_client::Tls {
+        ca_pem: access.ca_pem,
+        cert_pem: access.cert_pem,
+        key_pem: access.key_pem,
+    };
+    let mut config = api_client::Config::from(api_client::Options {
+        masters: access.endpoints,
+        tls: Some(tls),
+        deadline,
+    });
     config.server_name = access.routing.server_name;
     config.proxy_url = access.routing.proxy_url;
     config.uses_environment_proxy = access.routing.uses_environment_proxy;
@@ -126,9 +142,11 @@ pub struct KubeContext {
 impl KubeContext {
     /// The named context of these files, or the current one.
     pub fn read(list: &Path, name: Option<&str>) -> Result<Self> {
-        let config = Kubeconfig::read(list, |text| yaml(text).map(|parsed| parsed.value))
-            .context("cannot load the kubeconfig (select another with --kubeconfig or KUBECONFIG)")?;
-        Self::find(&config, name).with_context(|| format!("cannot use the kubeconfig {}", list.display()))
+        let config = Kubeconfig::read(list, |text| yaml(text).map(|parsed| parsed.value)).context(
+            "cannot load the kubeconfig (select another with --kubeconfig or KUBECONFIG)",
+        )?;
+        Self::find(&config, name)
+            .with_context(|| format!("cannot use the kubeconfig {}", list.display()))
     }
 
     /// The named context of a loaded kubeconfig, or the current one.
@@ -174,15 +192,25 @@ impl KubeContext {
     fn options(&self, endpoints: Vec<String>) -> Result<api_kube::Options> {
         let user = &self.user;
         // Ignoring it would act with more rights than the user has asked for.
-        ensure!(user.impersonate.is_none(), "its user impersonates another, which this command does not support");
+        ensure!(
+            user.impersonate.is_none(),
+            "its user impersonates another, which this command does not support"
+        );
         let ca_pem = self.certificate_authority()?.pem()?;
         let credential = self.run_plugin()?;
         if let (Some(cert), Some(key)) = (credential.client_certificate, credential.client_key) {
             return Ok(api_kube::Options::new(endpoints, ca_pem, cert, key));
         }
         Ok(match user.read_token()?.or(credential.token) {
-            Some(token) if !user.client_certificate.is_set() => api_kube::Options::with_token(endpoints, ca_pem, token),
-            _ => api_kube::Options::new(endpoints, ca_pem, user.client_certificate.pem()?, user.client_key.pem()?),
+            Some(token) if !user.client_certificate.is_set() => {
+                api_kube::Options::with_token(endpoints, ca_pem, token)
+            }
+            _ => api_kube::Options::new(
+                endpoints,
+                ca_pem,
+                user.client_certificate.pem()?,
+                user.client_key.pem()?,
+            ),
         })
     }
 
@@ -190,9 +218,14 @@ impl KubeContext {
     fn run_plugin(&self) -> Result<ExecCredential> {
         let Some(exec) = &self.user.exec else { return Ok(ExecCredential::default()) };
         let program = exec.program.display();
-        let output = exec.command(&self.cluster.exec_info()?, std::io::stdin().is_terminal()).output();
+        let output =
+            exec.command(&self.cluster.exec_info()?, std::io::stdin().is_terminal()).output();
         let output = output.with_context(|| format!("running the credential plugin {program}"))?;
-        ensure!(output.status.success(), "the credential plugin {program} failed: {}", output.status);
+        ensure!(
+            output.status.success(),
+            "the credential plugin {program} failed: {}",
+            output.status
+        );
         Ok(ExecCredential::parse(&output.stdout)?)
     }
 }
@@ -204,20 +237,28 @@ mod tests {
 
     use super::*;
 
-    const NO_FLAGS: KubeconfigArgs = KubeconfigArgs { kubeconfig: None, context: None, servers: Vec::new() };
+    const NO_FLAGS: KubeconfigArgs =
+        KubeconfigArgs { kubeconfig: None, context: None, servers: Vec::new() };
 
     fn parse(text: &str) -> Result<KubeContext> {
-        KubeContext::find(&Kubeconfig::new(Path::new("config"), yaml(text.as_bytes()).unwrap().value), None)
+        KubeContext::find(
+            &Kubeconfig::new(Path::new("config"), yaml(text.as_bytes()).unwrap().value),
+            None,
+        )
     }
 
     #[test]
     fn what_was_written_is_read_again() {
-        let pair = CertifiedKey { cert_pem: "a certificate".to_owned(), key_pem: "a key".to_owned() };
+        let pair =
+            CertifiedKey { cert_pem: "a certificate".to_owned(), key_pem: "a key".to_owned() };
         let text = administrator("https://127.0.0.1:6440", "an authority", &pair);
         let text = parse(&text).unwrap().with_server("https://[::1]").unwrap().to_string();
         let options = NO_FLAGS.options_of(&parse(&text).unwrap()).unwrap();
         assert_eq!(options.endpoints, ["[::1]:443"]);
-        assert_eq!([options.ca_pem, options.cert_pem, options.key_pem], ["an authority", "a certificate", "a key"]);
+        assert_eq!(
+            [options.ca_pem, options.cert_pem, options.key_pem],
+            ["an authority", "a certificate", "a key"]
+        );
     }
 
     #[test]
@@ -241,11 +282,15 @@ users:
 - {name: c, user: {exec: {command: echo, args: ['{"status": {"token": "from a plugin"}}']}}}"#;
         std::fs::write(directory.path().join("first"), first).unwrap();
         std::fs::write(directory.path().join("second"), second).unwrap();
-        let list =
-            std::env::join_paths(["first", "missing", "second"].map(|name| directory.path().join(name))).unwrap();
-        for (name, namespace, token) in
-            [(None, "shop", "plain"), (Some("b"), "default", "from a file"), (Some("c"), "default", "from a plugin")]
-        {
+        let list = std::env::join_paths(
+            ["first", "missing", "second"].map(|name| directory.path().join(name)),
+        )
+        .unwrap();
+        for (name, namespace, token) in [
+            (None, "shop", "plain"),
+            (Some("b"), "default", "from a file"),
+            (Some("c"), "default", "from a plugin"),
+        ] {
             let context = KubeContext::read(Path::new(&list), name).unwrap();
             let options = NO_FLAGS.options_of(&context).unwrap();
             let copy = parse(&context.with_server("https://h:1").unwrap().to_string()).unwrap();
@@ -258,7 +303,8 @@ users:
     #[test]
     fn a_kubeconfig_that_leads_nowhere_says_why() {
         let check = |text: &str, expected: &str| {
-            let error = format!("{:#}", parse(text).and_then(|it| NO_FLAGS.options_of(&it)).unwrap_err());
+            let error =
+                format!("{:#}", parse(text).and_then(|it| NO_FLAGS.options_of(&it)).unwrap_err());
             assert!(error.contains(expected), "{text}: {error}");
         };
         check("current-context: x", "it has no context \"x\"");
@@ -269,7 +315,9 @@ users:
             ("https://h", "impersonates"),
         ] {
             check(
-                &format!("current-context: x\nclusters: [{{name: c, cluster: {{server: '{server}'}}}}]\n{rest}"),
+                &format!(
+                    "current-context: x\nclusters: [{{name: c, cluster: {{server: '{server}'}}}}]\n{rest}"
+                ),
                 expected,
             );
         }

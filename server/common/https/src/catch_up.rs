@@ -39,15 +39,18 @@ impl CatchUpGate {
     }
 
     pub(crate) fn holds(&self, path: &str) -> bool {
-        let is_below =
-            |open: &&str| path.strip_prefix(open).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        self.0.as_ref().is_some_and(|status| status.borrow().is_catching_up) && !NEVER_HELD.iter().any(is_below)
+        let is_below = |open: &&str| {
+            path.strip_prefix(open).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        self.0.as_ref().is_some_and(|status| status.borrow().is_catching_up)
+            && !NEVER_HELD.iter().any(is_below)
     }
 
     /// Waits until the gate opens. Returns a refusal in the client's protocol when that takes too long.
     pub(crate) async fn refusal(self, is_grpc: bool) -> Option<Response> {
         let mut status = self.0?;
-        let opened = tokio::time::timeout(HOLD_MAX, status.wait_for(|status| !status.is_catching_up)).await;
+        let opened =
+            tokio::time::timeout(HOLD_MAX, status.wait_for(|status| !status.is_catching_up)).await;
         if matches!(opened, Ok(Ok(_))) {
             return None;
         }
@@ -74,16 +77,20 @@ mod tests {
     use super::*;
 
     fn catching_up() -> (watch::Sender<StoreStatus>, CatchUpGate) {
-        let (sender, status) = watch::channel(StoreStatus { is_catching_up: true, ..StoreStatus::default() });
+        let (sender, status) =
+            watch::channel(StoreStatus { is_catching_up: true, ..StoreStatus::default() });
         (sender, CatchUpGate::of(status))
     }
 
     #[test]
     fn only_probes_and_reports_pass_a_closed_gate() {
         let (sender, gate) = catching_up();
-        for (path, is_held) in
-            [("/api/v1/pods", true), ("/readyz", false), ("/readyz/store", false), ("/readyzx", true)]
-        {
+        for (path, is_held) in [
+            ("/api/v1/pods", true),
+            ("/readyz", false),
+            ("/readyz/store", false),
+            ("/readyzx", true),
+        ] {
             assert_eq!(gate.holds(path), is_held, "{path}");
         }
         sender.send_replace(StoreStatus::default());
@@ -94,10 +101,18 @@ mod tests {
     async fn a_held_request_goes_on_or_is_told_to_try_again() {
         let (sender, gate) = catching_up();
         let refusal = gate.clone().refusal(false).await.unwrap();
-        assert_eq!((refusal.status().as_u16(), refusal.headers()["retry-after"].as_bytes()), (503, &b"1"[..]));
+        assert_eq!(
+            (refusal.status().as_u16(), refusal.headers()["retry-after"].as_bytes()),
+            (503, &b"1"[..])
+        );
         let refusal = gate.clone().refusal(true).await.unwrap();
-        assert!(refusal.headers()["grpc-status"] == "14" && refusal.headers()["trireme-applied"] == "no");
-        let (refusal, _) = tokio::join!(gate.refusal(false), async { sender.send_replace(StoreStatus::default()) });
+        assert!(
+            refusal.headers()["grpc-status"] == "14"
+                && refusal.headers()["trireme-applied"] == "no"
+        );
+        let (refusal, _) = tokio::join!(gate.refusal(false), async {
+            sender.send_replace(StoreStatus::default())
+        });
         assert!(refusal.is_none());
     }
 }

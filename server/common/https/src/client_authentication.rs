@@ -77,7 +77,11 @@ pub struct ApiTls {
 
 impl ApiTls {
     /// Serves with `pair`, and trusts the cluster's authority and the others.
-    pub fn build(ca_pem: &str, pair: &CertifiedKey, others: &ClientAuthorities) -> Result<Arc<dyn ServerTls>> {
+    pub fn build(
+        ca_pem: &str,
+        pair: &CertifiedKey,
+        others: &ClientAuthorities,
+    ) -> Result<Arc<dyn ServerTls>> {
         let users = format!("{ca_pem}\n{}", others.users);
         let all = verifier(&format!("{users}\n{}", others.proxies.as_deref().unwrap_or_default()))?;
         Ok(Arc::new(Self {
@@ -102,25 +106,37 @@ impl ServerTls for ApiTls {
             authority.verify_client_cert(own, intermediates, UnixTime::now()).is_ok()
         };
         let is_own = has_signed(&self.own);
-        let (is_user, is_proxy) = (is_own || has_signed(&self.users), self.proxies.as_ref().is_some_and(has_signed));
+        let (is_user, is_proxy) =
+            (is_own || has_signed(&self.users), self.proxies.as_ref().is_some_and(has_signed));
         if !is_user && !is_proxy {
             let node = Certificate::parse(own).filter(|found| found.is_in("system:nodes"))?;
-            let last_second = UnixTime::since_unix_epoch(Duration::from_secs(node.not_after_s.try_into().ok()?));
-            let was_valid = |ca: &Arc<dyn ClientCertVerifier>| ca.verify_client_cert(own, &[], last_second).is_ok();
+            let last_second =
+                UnixTime::since_unix_epoch(Duration::from_secs(node.not_after_s.try_into().ok()?));
+            let was_valid = |ca: &Arc<dyn ClientCertVerifier>| {
+                ca.verify_client_cert(own, &[], last_second).is_ok()
+            };
             if was_valid(&self.own) {
                 return Some(CertifiedClient::ExpiredNode);
             }
-            return self.retired.as_ref().is_some_and(was_valid).then_some(CertifiedClient::NodeOfRetiredCa);
+            return self
+                .retired
+                .as_ref()
+                .is_some_and(was_valid)
+                .then_some(CertifiedClient::NodeOfRetiredCa);
         }
         let (name, groups) = tls::subject(own)?;
         // Where one authority signs both, a proxy must be named: else every user could be anybody.
-        if is_proxy && (self.proxy_names.contains(&name) || (self.proxy_names.is_empty() && !is_user)) {
+        if is_proxy
+            && (self.proxy_names.contains(&name) || (self.proxy_names.is_empty() && !is_user))
+        {
             return Some(CertifiedClient::FrontProxy);
         }
         let identity = Identity::new(name, groups);
         match is_own {
             true => Some(CertifiedClient::User(identity)),
-            false => is_user.then(|| CertifiedClient::ForeignUser(identity.without_member_groups())),
+            false => {
+                is_user.then(|| CertifiedClient::ForeignUser(identity.without_member_groups()))
+            }
         }
     }
 }
@@ -184,7 +200,8 @@ mod tests {
     #[test]
     fn the_authority_decides_between_user_proxy_and_nobody() {
         tls::install_provider();
-        let [own, people, proxies, foreign] = [(); 4].map(|()| CertificateAuthority::generate().unwrap());
+        let [own, people, proxies, foreign] =
+            [(); 4].map(|()| CertificateAuthority::generate().unwrap());
         let pair = own.issue(&Subject::api_server(&[])).unwrap();
         for (row, (signer, of_proxies, allowed, expected)) in [
             (&own, &proxies, None, "user"),
@@ -210,7 +227,9 @@ mod tests {
                 Some(CertifiedClient::User(_)) => "user",
                 Some(CertifiedClient::ForeignUser(_)) => "foreign user",
                 Some(CertifiedClient::FrontProxy) => "proxy",
-                Some(CertifiedClient::ExpiredNode | CertifiedClient::NodeOfRetiredCa) | None => "nobody",
+                Some(CertifiedClient::ExpiredNode | CertifiedClient::NodeOfRetiredCa) | None => {
+                    "nobody"
+                }
             };
             assert_eq!(found, expected, "row {row}");
         }

@@ -41,12 +41,17 @@ impl ConnectionIdentity {
         revocations: &Revocations,
     ) -> (Guarded<TlsStream<TcpStream>>, Self) {
         let chain = stream.get_ref().1.peer_certificates();
-        let known = chain.and_then(|chain| Some((tls.client(chain)?, Certificate::parse(chain.first()?)?)));
-        let Some((client, certificate)) = known else { return (Guarded::anonymous(stream), Self(None)) };
+        let known =
+            chain.and_then(|chain| Some((tls.client(chain)?, Certificate::parse(chain.first()?)?)));
+        let Some((client, certificate)) = known else {
+            return (Guarded::anonymous(stream), Self(None));
+        };
         // The guard would end the connection of an expired certificate at once.
-        let is_for_renewal = matches!(client, CertifiedClient::ExpiredNode | CertifiedClient::NodeOfRetiredCa);
+        let is_for_renewal =
+            matches!(client, CertifiedClient::ExpiredNode | CertifiedClient::NodeOfRetiredCa);
         let not_after_s = if is_for_renewal { i64::MAX } else { certificate.not_after_s };
-        let (stream, validity) = revocations.guard(stream, &Certificate { not_after_s, ..certificate.clone() });
+        let (stream, validity) =
+            revocations.guard(stream, &Certificate { not_after_s, ..certificate.clone() });
         (stream, Self(Some((client, Arc::new(certificate), validity))))
     }
 
@@ -60,10 +65,15 @@ impl ConnectionIdentity {
         }
         match client {
             _ if !is_valid => {}
-            CertifiedClient::User(user) | CertifiedClient::ForeignUser(user) => _ = extensions.insert(user.clone()),
+            CertifiedClient::User(user) | CertifiedClient::ForeignUser(user) => {
+                _ = extensions.insert(user.clone())
+            }
             CertifiedClient::ExpiredNode | CertifiedClient::NodeOfRetiredCa => {
                 let is_of_retired_ca = matches!(client, CertifiedClient::NodeOfRetiredCa);
-                extensions.insert(ExpiredNodeCertificate { certificate: certificate.clone(), is_of_retired_ca });
+                extensions.insert(ExpiredNodeCertificate {
+                    certificate: certificate.clone(),
+                    is_of_retired_ca,
+                });
             }
             CertifiedClient::FrontProxy => _ = extensions.insert(FrontProxy),
         }

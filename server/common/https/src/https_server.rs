@@ -94,7 +94,10 @@ pub fn serve(
 }
 
 /// Serves a connection until it ends, or other clients need its memory.
-pub async fn until_evicted(account: Account, connection: BoxFuture<'static, Result<()>>) -> Result<()> {
+pub async fn until_evicted(
+    account: Account,
+    connection: BoxFuture<'static, Result<()>>,
+) -> Result<()> {
     tokio::select! {
         biased;
         () = account.evicted() => bail!("other clients need its memory"),
@@ -114,11 +117,24 @@ async fn connection(
     tcp::set_options(&socket)?;
     pace_handshake().await;
     let (address, acceptor) = (socket.peer_addr()?, TlsAcceptor::from(tls.clone().config()));
-    let stream = tokio::time::timeout(HANDSHAKE_LIMIT, acceptor.accept(socket)).await.context("handshake")??;
+    let stream = tokio::time::timeout(HANDSHAKE_LIMIT, acceptor.accept(socket))
+        .await
+        .context("handshake")??;
     let (mut stream, client) = ConnectionIdentity::of(stream, &*tls, &revocations);
-    let Some((protocol, first)) = first_bytes(&mut stream, HTTP1_IDLE_LIMIT, &mut stop).await? else { return Ok(()) };
+    let Some((protocol, first)) = first_bytes(&mut stream, HTTP1_IDLE_LIMIT, &mut stop).await?
+    else {
+        return Ok(());
+    };
     let last_answer = LastAnswer::new(protocol, &stop);
-    let service = Arc::new(Service { account, router, gate, address, client, last_answer, refused: Notify::new() });
+    let service = Arc::new(Service {
+        account,
+        router,
+        gate,
+        address,
+        client,
+        last_answer,
+        refused: Notify::new(),
+    });
     let redirect = service.clone().redirect_due();
     let service = service_fn(move |request| service.clone().respond(request));
     let streams = OpenStreams::default();
@@ -141,7 +157,9 @@ async fn connection(
     let (stream, cork) = cork(stream, protocol);
     let stream = TokioIo::new(LongUriRewriter::new(stream, first));
     let connection = builder.serve_connection_with_upgrades(stream, service).into_owned();
-    let served = streams.batch_writes(cork.run(graceful_shutdown::serve_until(connection, protocol, stop, redirect)));
+    let served = streams.batch_writes(
+        cork.run(graceful_shutdown::serve_until(connection, protocol, stop, redirect)),
+    );
     served.await.map_err(|error| anyhow!(error))
 }
 
@@ -168,7 +186,10 @@ struct Service {
 
 impl Service {
     /// hyper copies this future several times, so it is kept small.
-    async fn respond(self: Arc<Self>, mut request: http::Request<Incoming>) -> Result<Response, Infallible> {
+    async fn respond(
+        self: Arc<Self>,
+        mut request: http::Request<Incoming>,
+    ) -> Result<Response, Infallible> {
         let is_grpc = is_grpc(&request);
         let version = request.version();
         // Before the request gets its identity: the certificate may turn out to be revoked.
@@ -201,7 +222,9 @@ impl Service {
             if version == Version::HTTP_2 {
                 self.refused.notify_one();
             } else {
-                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+                response
+                    .headers_mut()
+                    .insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
         }
         Ok(response)
@@ -290,16 +313,22 @@ mod tests {
     impl Server {
         async fn start() -> Self {
             static LOGGING: Once = Once::new();
-            LOGGING.call_once(|| tracing_subscriber::fmt().with_ansi(false).with_writer(|| LogWriter).init());
+            LOGGING.call_once(|| {
+                tracing_subscriber::fmt().with_ansi(false).with_writer(|| LogWriter).init()
+            });
             tls::install_provider();
             let authority = CertificateAuthority::generate().unwrap();
             let key = authority.issue(&Subject::api_server(&[])).unwrap();
-            let (_, config) = watch::channel::<Arc<dyn ServerTls>>(tls::api_server(&authority.cert_pem, &key).unwrap());
+            let (_, config) = watch::channel::<Arc<dyn ServerTls>>(
+                tls::api_server(&authority.cert_pem, &key).unwrap(),
+            );
             let listener = bind(([127, 0, 0, 1], 0).into()).await.unwrap();
             let address = listener.local_addr().unwrap();
             let stop = watch::Sender::new(false);
-            let router = Router::new().route("/", get(|| ready("here"))).route("/panic", get(panics));
-            let router = router.route("/unavailable", get(|| ready(StatusCode::SERVICE_UNAVAILABLE)));
+            let router =
+                Router::new().route("/", get(|| ready("here"))).route("/panic", get(panics));
+            let router =
+                router.route("/unavailable", get(|| ready(StatusCode::SERVICE_UNAVAILABLE)));
             let router = router.route("/logs/{name}", get(logs));
             let status = watch::Sender::new(StoreStatus { ready: true, ..StoreStatus::default() });
             let ended = tokio::spawn(serve(
@@ -344,9 +373,15 @@ mod tests {
         let server = Server::start().await;
         let mut stream = server.connect(b"http/1.1").await;
         stream.write_all(b"GET /panic HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
-        stream.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").await.unwrap();
+        stream
+            .write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
+            .await
+            .unwrap();
         let answers = last_answer(&mut stream).await;
-        assert!(answers.starts_with("HTTP/1.1 500") && answers.contains("InternalError"), "{answers}");
+        assert!(
+            answers.starts_with("HTTP/1.1 500") && answers.contains("InternalError"),
+            "{answers}"
+        );
         assert!(answers.ends_with("here"), "{answers}");
     }
 
@@ -356,27 +391,41 @@ mod tests {
         for has_quorum in [true, false] {
             server.status.send_modify(|status| status.ready = has_quorum);
             let mut stream = server.connect(b"http/1.1").await;
-            let requests = b"GET /unavailable HTTP/1.1\r\n\r\nGET / HTTP/1.1\r\nconnection: close\r\n\r\n";
+            let requests =
+                b"GET /unavailable HTTP/1.1\r\n\r\nGET / HTTP/1.1\r\nconnection: close\r\n\r\n";
             stream.write_all(requests).await.unwrap();
             assert_eq!(last_answer(&mut stream).await.ends_with("here"), has_quorum);
         }
         let stream = TokioIo::new(server.connect(b"h2").await);
-        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await.unwrap();
+        let (mut sender, connection) =
+            http2::handshake(TokioExecutor::new(), stream).await.unwrap();
         let connection = tokio::spawn(connection);
-        let request = http::Request::get("https://localhost/unavailable").body(Empty::<Bytes>::new()).unwrap();
+        let request = http::Request::get("https://localhost/unavailable")
+            .body(Empty::<Bytes>::new())
+            .unwrap();
         assert_eq!(sender.send_request(request).await.unwrap().status(), 503);
-        tokio::time::timeout(HANDSHAKE_LIMIT, connection).await.expect("closed").unwrap().expect("an orderly end");
+        tokio::time::timeout(HANDSHAKE_LIMIT, connection)
+            .await
+            .expect("closed")
+            .unwrap()
+            .expect("an orderly end");
     }
 
     #[tokio::test]
     async fn a_refusal_before_the_body_keeps_the_connection() {
         let server = Server::start().await;
         let mut stream = server.connect(b"http/1.1").await;
-        stream.write_all(b"POST / HTTP/1.1\r\nhost: localhost\r\ncontent-length: 2\r\n\r\n").await.unwrap();
+        stream
+            .write_all(b"POST / HTTP/1.1\r\nhost: localhost\r\ncontent-length: 2\r\n\r\n")
+            .await
+            .unwrap();
         let mut refusal = [0; 12];
         stream.read_exact(&mut refusal).await.unwrap();
         assert_eq!(&refusal, b"HTTP/1.1 405");
-        stream.write_all(b"{}GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").await.unwrap();
+        stream
+            .write_all(b"{}GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
+            .await
+            .unwrap();
         assert!(last_answer(&mut stream).await.ends_with("here"));
     }
 
@@ -387,7 +436,10 @@ mod tests {
         server.stop().await;
         stream.write_all(REQUEST).await.unwrap();
         let answer = last_answer(&mut stream).await;
-        assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("connection: close"), "{answer}");
+        assert!(
+            answer.starts_with("HTTP/1.1 200") && answer.contains("connection: close"),
+            "{answer}"
+        );
         server.ended.await.unwrap();
     }
 
@@ -396,7 +448,8 @@ mod tests {
         let server = Server::start().await;
         let stream = server.connect(b"h2").await;
         server.stop().await;
-        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
+        let (mut sender, connection) =
+            http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
         let connection = tokio::spawn(connection);
         let request = http::Request::get("https://localhost/").body(Empty::<Bytes>::new()).unwrap();
         let answer = sender.send_request(request).await.unwrap();
@@ -418,14 +471,18 @@ mod tests {
         server.stop().await;
         stream.write_all(REQUEST).await.unwrap();
         let answer = last_answer(&mut stream).await;
-        assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("connection: close"), "{answer}");
+        assert!(
+            answer.starts_with("HTTP/1.1 200") && answer.contains("connection: close"),
+            "{answer}"
+        );
         server.ended.await.unwrap();
     }
 
     #[tokio::test]
     async fn a_server_that_stops_closes_idle_connections() {
         let server = Server::start().await;
-        let (mut unused, mut idle) = (server.connect(b"http/1.1").await, server.connect(b"http/1.1").await);
+        let (mut unused, mut idle) =
+            (server.connect(b"http/1.1").await, server.connect(b"http/1.1").await);
         idle.write_all(REQUEST).await.unwrap();
         server.stop().await;
         assert_eq!(last_answer(&mut unused).await, "");
@@ -437,12 +494,16 @@ mod tests {
     async fn a_log_line_names_its_request_without_the_query() {
         let server = Server::start().await;
         let stream = TokioIo::new(server.connect(b"h2").await);
-        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await.unwrap();
+        let (mut sender, connection) =
+            http2::handshake(TokioExecutor::new(), stream).await.unwrap();
         tokio::spawn(connection);
         let long = format!("/logs/{}", "x".repeat(LOGGED_BYTES_MAX));
-        for (path, logged) in [(r#"/logs/a"b"#, r#"/logs/a\"b"#), (long.as_str(), &long[..LOGGED_BYTES_MAX])] {
+        for (path, logged) in
+            [(r#"/logs/a"b"#, r#"/logs/a\"b"#), (long.as_str(), &long[..LOGGED_BYTES_MAX])]
+        {
             let request = http::Request::get(format!("https://localhost{path}?token=sesame"));
-            let response = sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await.unwrap();
+            let response =
+                sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await.unwrap();
             assert_eq!(response.status(), StatusCode::OK);
             let log = String::from_utf8(LOG.lock().unwrap().clone()).unwrap();
             assert!(log.contains(&format!(r#"request{{method="GET" path="{logged}"}}"#)), "{log}");

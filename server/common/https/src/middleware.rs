@@ -24,7 +24,11 @@ pub fn trace(router: Router, sampler: TraceSampler) -> Router {
     router.layer(from_fn_with_state(Arc::new(sampler), trace_request))
 }
 
-async fn trace_request(State(tracing): State<Arc<TraceSampler>>, request: Request, next: Next) -> Response {
+async fn trace_request(
+    State(tracing): State<Arc<TraceSampler>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let Some(mut span) = tracing.begin(&request, || request.method().to_string()) else {
         return next.run(request).await;
     };

@@ -24,12 +24,17 @@ const CALL_LIMIT: Duration = Duration::from_secs(30);
 
 /// A connection without a client certificate.
 pub(super) fn anonymous(master: &str, ca_pem: &str) -> Result<ClusterClient<Channel>> {
-    let tls = ClientTlsConfig::new().timeout(CONNECT_LIMIT).ca_certificate(Certificate::from_pem(ca_pem));
+    let tls =
+        ClientTlsConfig::new().timeout(CONNECT_LIMIT).ca_certificate(Certificate::from_pem(ca_pem));
     Ok(ClusterClient::new(endpoint(master)?.tls_config(tls)?.connect_lazy()))
 }
 
 /// A connection with a master's certificate.
-pub(super) fn as_master(master: &str, ca_pem: &str, pair: &CertifiedKey) -> Result<ClusterClient<Channel>> {
+pub(super) fn as_master(
+    master: &str,
+    ca_pem: &str,
+    pair: &CertifiedKey,
+) -> Result<ClusterClient<Channel>> {
     let tls = ClientTlsConfig::new()
         .timeout(CONNECT_LIMIT)
         .ca_certificate(Certificate::from_pem(ca_pem))
@@ -46,10 +51,15 @@ fn endpoint(master: &str) -> Result<Endpoint> {
 }
 
 /// Gets the authority's certificate over an unverified connection, and checks it against the hash in the token.
-pub(super) async fn authority(master: &str, trusts: impl Fn(&str) -> bool) -> Result<String, JoinError> {
+pub(super) async fn authority(
+    master: &str,
+    trusts: impl Fn(&str) -> bool,
+) -> Result<String, JoinError> {
     let provider = CryptoProvider::get_default().cloned();
-    let provider = provider.ok_or_else(|| JoinError::Permanent(anyhow!("no TLS provider is installed")))?;
-    let config = api_client::unverified_tls(provider).map_err(|e| JoinError::Permanent(e.into()))?;
+    let provider =
+        provider.ok_or_else(|| JoinError::Permanent(anyhow!("no TLS provider is installed")))?;
+    let config =
+        api_client::unverified_tls(provider).map_err(|e| JoinError::Permanent(e.into()))?;
     let connector = TlsConnector::from(Arc::new(config));
     let address = master.to_owned();
     let dialled = tower::service_fn(move |_: http::Uri| {
@@ -62,9 +72,15 @@ pub(super) async fn authority(master: &str, trusts: impl Fn(&str) -> bool) -> Re
     });
     // tonic wants a scheme; the connector does TLS.
     let endpoint = Endpoint::from_shared(format!("http://{master}"));
-    let endpoint = endpoint.map_err(|e| JoinError::Permanent(anyhow!("{master} is not a valid address: {e}")))?;
-    let channel = endpoint.connect_timeout(CONNECT_LIMIT).timeout(CALL_LIMIT).connect_with_connector(dialled).await;
-    let channel = channel.map_err(|e| JoinError::Transient(format!("it does not answer: {}", cause(&e))))?;
+    let endpoint = endpoint
+        .map_err(|e| JoinError::Permanent(anyhow!("{master} is not a valid address: {e}")))?;
+    let channel = endpoint
+        .connect_timeout(CONNECT_LIMIT)
+        .timeout(CALL_LIMIT)
+        .connect_with_connector(dialled)
+        .await;
+    let channel =
+        channel.map_err(|e| JoinError::Transient(format!("it does not answer: {}", cause(&e))))?;
     let answer = ClusterClient::new(channel).authority(v1::AuthorityRequest {}).await?.into_inner();
     if trusts(&answer.ca_pem) {
         Ok(answer.ca_pem)
@@ -78,7 +94,9 @@ pub(super) async fn authority(master: &str, trusts: impl Fn(&str) -> bool) -> Re
 pub(super) async fn authority_of_any(masters: &[String], expected: &str) -> Result<String> {
     let mut failures = Vec::new();
     for master in masters {
-        match authority(master, |ca_pem| fingerprint(ca_pem).is_ok_and(|found| found == expected)).await {
+        match authority(master, |ca_pem| fingerprint(ca_pem).is_ok_and(|found| found == expected))
+            .await
+        {
             Ok(ca_pem) => return Ok(ca_pem),
             Err(JoinError::Permanent(error)) => return Err(error.context(master.clone())),
             Err(JoinError::Transient(why)) => failures.push(format!("{master}: {why}")),

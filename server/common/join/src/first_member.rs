@@ -28,7 +28,9 @@ impl FromStr for FirstMember {
             };
             parts.next().is_none().then_some(member)
         };
-        parse().map(Self).ok_or_else(|| anyhow!("expected <id>=<name>,<peer address>,<api address>[,<etcd url>]"))
+        parse().map(Self).ok_or_else(|| {
+            anyhow!("expected <id>=<name>,<peer address>,<api address>[,<etcd url>]")
+        })
     }
 }
 
@@ -48,7 +50,10 @@ pub fn check_members(members: &[FirstMember]) -> Result<()> {
                 ("API address", one.api_address == other.api_address),
             ];
             for (what, _) in doubles.iter().filter(|(_, same)| *same) {
-                errors.push(format!("--member: {} and {} have the same {what}", one.name, other.name));
+                errors.push(format!(
+                    "--member: {} and {} have the same {what}",
+                    one.name, other.name
+                ));
             }
         }
     }
@@ -75,10 +80,13 @@ mod tests {
     #[test]
     fn members_with_the_same_id_name_or_address_are_refused() {
         let check = |members: &[&str], expected: Option<&str>| {
-            let members: Vec<FirstMember> = members.iter().map(|text| text.parse().unwrap()).collect();
+            let members: Vec<FirstMember> =
+                members.iter().map(|text| text.parse().unwrap()).collect();
             let told = check_members(&members).err().map(|error| error.to_string());
             match expected {
-                Some(expected) => assert!(told.clone().is_some_and(|told| told.contains(expected)), "{told:?}"),
+                Some(expected) => {
+                    assert!(told.clone().is_some_and(|told| told.contains(expected)), "{told:?}")
+                }
                 None => assert_eq!(told, None),
             }
         };

@@ -77,7 +77,9 @@ pub fn run(options: &JoinOptions) -> BoxFuture<'_, Result<Membership>> {
                     Ok(answer) => return write_credentials(options, &keys, answer),
                     Err(JoinError::Transient(why)) => last = Some(format!("{master}: {why}")),
                     Err(JoinError::Permanent(why)) => {
-                        return Err(why.context(format!("{master} refused to let this master join")));
+                        return Err(
+                            why.context(format!("{master} refused to let this master join"))
+                        );
                     }
                 }
             }
@@ -102,7 +104,9 @@ impl Keys {
             let ca = dir.join("ca.crt");
             let ca_pem = trireme_pki::read_file(&ca)?;
             let peer = CertifiedKey::read(&dir.join("peer"))?;
-            if options.token.is_none() || certificates::parse(&peer.cert_pem)?.not_after_s >= now_us() / 1_000_000 {
+            if options.token.is_none()
+                || certificates::parse(&peer.cert_pem)?.not_after_s >= now_us() / 1_000_000
+            {
                 return Ok(Self::Certified { ca_pem, peer });
             }
         }
@@ -117,8 +121,12 @@ impl Keys {
             std::fs::create_dir_all(dir).with_context(|| format!("making {}", dir.display()))?;
             write_secret(&path, &KeyPair::generate()?.serialize_pem())?;
         }
-        let peer = std::fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
-        Ok(Self::Fresh { api: Box::new(KeyPair::generate()?), peer: Box::new(KeyPair::from_pem(&peer)?) })
+        let peer = std::fs::read_to_string(&path)
+            .with_context(|| format!("reading {}", path.display()))?;
+        Ok(Self::Fresh {
+            api: Box::new(KeyPair::generate()?),
+            peer: Box::new(KeyPair::from_pem(&peer)?),
+        })
     }
 }
 
@@ -134,15 +142,20 @@ impl From<tonic::Status> for JoinError {
     fn from(status: tonic::Status) -> Self {
         let why = status.message().to_owned();
         match status.code() {
-            Code::PermissionDenied | Code::Unauthenticated | Code::InvalidArgument | Code::Unimplemented => {
-                Self::Permanent(anyhow::anyhow!(why))
-            }
+            Code::PermissionDenied
+            | Code::Unauthenticated
+            | Code::InvalidArgument
+            | Code::Unimplemented => Self::Permanent(anyhow::anyhow!(why)),
             _ => Self::Transient(why),
         }
     }
 }
 
-async fn attempt(options: &JoinOptions, master: &str, keys: &Keys) -> Result<v1::JoinResponse, JoinError> {
+async fn attempt(
+    options: &JoinOptions,
+    master: &str,
+    keys: &Keys,
+) -> Result<v1::JoinResponse, JoinError> {
     let mut request = v1::JoinRequest {
         name: options.name.clone(),
         peer_address: options.peer_address.clone(),
@@ -153,7 +166,9 @@ async fn attempt(options: &JoinOptions, master: &str, keys: &Keys) -> Result<v1:
         ..v1::JoinRequest::default()
     };
     let mut client = match (keys, &options.token) {
-        (Keys::Certified { ca_pem, peer }, _) => dial::as_master(master, ca_pem, peer).map_err(JoinError::Permanent)?,
+        (Keys::Certified { ca_pem, peer }, _) => {
+            dial::as_master(master, ca_pem, peer).map_err(JoinError::Permanent)?
+        }
         (Keys::Fresh { api, peer }, Some(token)) => {
             let ca_pem = dial::authority(master, |ca_pem| token.trusts(ca_pem)).await?;
             request.api_csr_pem = certificate_request(api).map_err(JoinError::Permanent)?;
@@ -163,7 +178,9 @@ async fn attempt(options: &JoinOptions, master: &str, keys: &Keys) -> Result<v1:
             write_public(&path, ca_pem.as_bytes()).map_err(JoinError::Permanent)?;
             dial::anonymous(master, &ca_pem).map_err(JoinError::Permanent)?
         }
-        (Keys::Fresh { .. }, None) => return Err(JoinError::Permanent(anyhow::anyhow!("--token is needed"))),
+        (Keys::Fresh { .. }, None) => {
+            return Err(JoinError::Permanent(anyhow::anyhow!("--token is needed")));
+        }
     };
     Ok(client.join(request).await?.into_inner())
 }
@@ -174,19 +191,27 @@ fn certificate_request(key: &KeyPair) -> Result<String> {
 }
 
 /// Writes certificates and keys. The peer certificate is last: when it exists, all do.
-fn write_credentials(options: &JoinOptions, keys: &Keys, answer: v1::JoinResponse) -> Result<Membership> {
+fn write_credentials(
+    options: &JoinOptions,
+    keys: &Keys,
+    answer: v1::JoinResponse,
+) -> Result<Membership> {
     let at = |name: &str| options.tls_dir.join(name);
     if let Keys::Fresh { api, peer } = keys {
         write_secret(&at("secrets.key"), &answer.secrets_key)?;
         if !answer.ca_key_pem.is_empty() {
             write_secret(&at("ca.key"), &answer.ca_key_pem)?;
         }
-        CertifiedKey { cert_pem: answer.api_cert_pem, key_pem: api.serialize_pem() }.write(&at("apiserver"))?;
-        CertifiedKey { cert_pem: answer.peer_cert_pem, key_pem: peer.serialize_pem() }.write(&at("peer"))?;
+        CertifiedKey { cert_pem: answer.api_cert_pem, key_pem: api.serialize_pem() }
+            .write(&at("apiserver"))?;
+        CertifiedKey { cert_pem: answer.peer_cert_pem, key_pem: peer.serialize_pem() }
+            .write(&at("peer"))?;
         std::fs::remove_file(at(JOINING_KEY)).with_context(|| format!("removing {JOINING_KEY}"))?;
     } else if let Err(error) = update_keyring(&at("secrets.key"), &answer.secrets_key) {
         // The directory may be read-only, and the missing key not in use yet.
-        tracing::warn!("secrets.key lacks keys of the cluster; copy it from another master: {error:#}");
+        tracing::warn!(
+            "secrets.key lacks keys of the cluster; copy it from another master: {error:#}"
+        );
     }
     tracing::info!(id = answer.id, cluster = answer.cluster_id, "joined the cluster");
     Ok(Membership { cluster_id: answer.cluster_id, id: answer.id })
@@ -195,7 +220,11 @@ fn write_credentials(options: &JoinOptions, keys: &Keys, answer: v1::JoinRespons
 /// The keys may have been rotated while this master was no member.
 fn update_keyring(path: &Path, of_cluster: &str) -> Result<()> {
     let needed = Keyring::parse(of_cluster, "the cluster's answer")?;
-    if Keyring::open(path).is_ok_and(|own| own.has_keys_of(&needed)) { Ok(()) } else { write_secret(path, of_cluster) }
+    if Keyring::open(path).is_ok_and(|own| own.has_keys_of(&needed)) {
+        Ok(())
+    } else {
+        write_secret(path, of_cluster)
+    }
 }
 
 fn write_secret(path: &Path, text: &str) -> Result<()> {

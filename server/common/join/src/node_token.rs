@@ -26,7 +26,11 @@ impl NodeToken {
     /// A new token for the cluster of this authority.
     pub fn generate(ca_pem: &str) -> Result<Self> {
         let random = |length| Alphanumeric.sample_string(&mut rand::rng(), length).to_lowercase();
-        Ok(Self { id: random(LENGTHS[0]), secret: random(LENGTHS[1]), authority: fingerprint(ca_pem)? })
+        Ok(Self {
+            id: random(LENGTHS[0]),
+            secret: random(LENGTHS[1]),
+            authority: fingerprint(ca_pem)?,
+        })
     }
 
     /// The bootstrap token.
@@ -60,7 +64,11 @@ impl FromStr for NodeToken {
     fn from_str(text: &str) -> Result<Self> {
         match text.trim().split('.').collect::<Vec<_>>()[..] {
             [id, secret, authority] if [id, secret, authority].map(str::len) == LENGTHS => {
-                Ok(Self { id: id.to_owned(), secret: secret.to_owned(), authority: authority.to_owned() })
+                Ok(Self {
+                    id: id.to_owned(),
+                    secret: secret.to_owned(),
+                    authority: authority.to_owned(),
+                })
             }
             _ => bail!("invalid node token: create one with `trireme cluster add-node`"),
         }

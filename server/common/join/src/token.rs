@@ -71,7 +71,8 @@ impl Token {
 
 /// SHA-256 of all certificates in a text: each of them will be trusted.
 pub(super) fn fingerprint(pem: &str) -> Result<String> {
-    let all = CertificateDer::pem_slice_iter(pem.as_bytes()).map(|certificate| certificate.map(|der| der.to_vec()));
+    let all = CertificateDer::pem_slice_iter(pem.as_bytes())
+        .map(|certificate| certificate.map(|der| der.to_vec()));
     let all = all.collect::<Result<Vec<_>, _>>().ok().filter(|all| !all.is_empty());
     Ok(hex(digest(&SHA256, &all.context("reading the authority's certificate")?.concat()).as_ref()))
 }
@@ -81,10 +82,18 @@ impl FromStr for Token {
 
     fn from_str(text: &str) -> Result<Self> {
         let parts: Vec<&str> = text.trim().split('.').collect();
-        let is_hex = |part: &&str, length: usize| part.len() == length && part.bytes().all(|b| b.is_ascii_hexdigit());
+        let is_hex = |part: &&str, length: usize| {
+            part.len() == length && part.bytes().all(|b| b.is_ascii_hexdigit())
+        };
         match parts[..] {
-            [id, secret, authority] if is_hex(&id, 8) && is_hex(&secret, 32) && is_hex(&authority, 64) => {
-                Ok(Self { id: id.to_owned(), secret: secret.to_owned(), authority: authority.to_owned() })
+            [id, secret, authority]
+                if is_hex(&id, 8) && is_hex(&secret, 32) && is_hex(&authority, 64) =>
+            {
+                Ok(Self {
+                    id: id.to_owned(),
+                    secret: secret.to_owned(),
+                    authority: authority.to_owned(),
+                })
             }
             _ => {
                 bail!(
@@ -118,14 +127,19 @@ mod tests {
         let ca_pem = CertificateAuthority::generate().unwrap().cert_pem;
         let (token, other) = (Token::generate(&ca_pem).unwrap(), Token::generate(&ca_pem).unwrap());
         let claimed = token.claimed_hash(&[b"m4", b"key"]);
-        assert!(token.is_stored_as(&token.hash()) && token.is_stored_as(&claimed) && !other.is_stored_as(&claimed));
+        assert!(
+            token.is_stored_as(&token.hash())
+                && token.is_stored_as(&claimed)
+                && !other.is_stored_as(&claimed)
+        );
         assert_eq!(token.claimed_hash(&[b"m4", b"key"]), claimed);
         assert!(![token.hash(), token.claimed_hash(&[b"m4k", b"ey"])].contains(&claimed));
     }
 
     #[test]
     fn a_token_is_read_as_it_was_written_and_trusts_one_authority() {
-        let (ours, theirs) = (CertificateAuthority::generate().unwrap(), CertificateAuthority::generate().unwrap());
+        let (ours, theirs) =
+            (CertificateAuthority::generate().unwrap(), CertificateAuthority::generate().unwrap());
         let token = Token::generate(&ours.cert_pem).unwrap();
         let read: Token = format!(" {token}\n").parse().unwrap();
         assert_eq!((read.hash(), read.trusts(&ours.cert_pem)), (token.hash(), true));

@@ -51,7 +51,8 @@ impl Args {
         process::register(&mut registry, certificates);
         register(&mut registry);
         let listener = https_server::bind(listen).await?;
-        let (tls_sender, tls) = watch::channel::<Arc<dyn ServerTls>>(tls::api_server(ca_pem, &pair)?);
+        let (tls_sender, tls) =
+            watch::channel::<Arc<dyn ServerTls>>(tls::api_server(ca_pem, &pair)?);
         let ca_pem = ca_pem.to_owned();
         tokio::spawn(reload::watch_files(reload::key_files(&stem).to_vec(), move || {
             let fresh = CertifiedKey::read(&stem)?;

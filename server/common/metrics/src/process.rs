@@ -41,7 +41,11 @@ impl ProcessUsage {
             ("process_open_fds", "Descriptors that are open", self.open_fds as f64),
             ("process_max_fds", "Descriptors that may be open", self.max_fds as f64),
             ("process_threads", "Threads", self.threads as f64),
-            ("process_start_time_seconds", "When the process began, since the epoch", self.started_at),
+            (
+                "process_start_time_seconds",
+                "When the process began, since the epoch",
+                self.started_at,
+            ),
         ]
     }
 }
@@ -50,7 +54,8 @@ impl ProcessUsage {
 pub fn usage() -> ProcessUsage {
     let mut usage = usage_without_descriptors();
     usage.open_fds = std::fs::read_dir("/proc/self/fd").map_or(0, |entries| entries.count() as u64);
-    usage.max_fds = rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(0);
+    usage.max_fds =
+        rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(0);
     usage
 }
 
@@ -72,7 +77,8 @@ fn parse_stat(stat: &str, ticks: f64, page: u64) -> Option<ProcessUsage> {
     let (_, rest) = stat.rsplit_once(") ")?;
     let fields: Vec<&str> = rest.split(' ').collect();
     // Numbered as in proc(5), where the state is the third.
-    let number = |field: usize| fields.get(field - 3).and_then(|text| text.trim().parse::<u64>().ok());
+    let number =
+        |field: usize| fields.get(field - 3).and_then(|text| text.trim().parse::<u64>().ok());
     Some(ProcessUsage {
         cpu_seconds: (number(14)? + number(15)?) as f64 / ticks,
         threads: number(20)?,
@@ -107,18 +113,27 @@ impl Collector for ProcessMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
         let usage = usage();
         for (name, help, value) in usage.gauges() {
-            ConstGauge::new(value).encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)?;
+            ConstGauge::new(value).encode(encoder.encode_descriptor(
+                name,
+                help,
+                None,
+                MetricType::Gauge,
+            )?)?;
         }
         let help = "Processor time, user and system";
-        let cpu = encoder.encode_descriptor("process_cpu_seconds", help, None, MetricType::Counter)?;
+        let cpu =
+            encoder.encode_descriptor("process_cpu_seconds", help, None, MetricType::Counter)?;
         ConstCounter::new(usage.cpu_seconds).encode(cpu)?;
         let help = "Panics that failed one request or one object, and did not stop the process";
-        let mut panics = encoder.encode_descriptor("trireme_panics", help, None, MetricType::Counter)?;
+        let mut panics =
+            encoder.encode_descriptor("trireme_panics", help, None, MetricType::Counter)?;
         for part in panic_boundary::Part::ALL {
-            ConstCounter::new(part.panics()).encode(panics.encode_family(&[("part", part.name())])?)?;
+            ConstCounter::new(part.panics())
+                .encode(panics.encode_family(&[("part", part.name())])?)?;
         }
         let help = "The build that runs";
-        let mut build = encoder.encode_descriptor("trireme_build_info", help, None, MetricType::Gauge)?;
+        let mut build =
+            encoder.encode_descriptor("trireme_build_info", help, None, MetricType::Gauge)?;
         let labels = [("version", env!("CARGO_PKG_VERSION"))];
         ConstGauge::new(1_u64).encode(build.encode_family(&labels)?)
     }
@@ -140,7 +155,10 @@ mod tests {
     #[test]
     fn this_process_is_measured() {
         let usage = usage();
-        assert!(usage.resident_bytes > 1 << 20 && usage.open_fds > 2 && usage.max_fds >= usage.open_fds, "{usage:?}");
+        assert!(
+            usage.resident_bytes > 1 << 20 && usage.open_fds > 2 && usage.max_fds >= usage.open_fds,
+            "{usage:?}"
+        );
         assert!(usage.started_at > 1.6e9, "{usage:?}");
     }
 }

@@ -50,7 +50,10 @@ pub async fn observers_only(request: Request, next: Next) -> Result<Response, St
         None => false,
     };
     if !is_allowed {
-        return Err(Status::not_authorized(format!("forbidden: User {:?} cannot get path {path:?}", identity.user)));
+        return Err(Status::not_authorized(format!(
+            "forbidden: User {:?} cannot get path {path:?}",
+            identity.user
+        )));
     }
     Ok(next.run(request).await)
 }

@@ -39,14 +39,17 @@ struct Shared<S> {
 
 /// Corks a stream. One of HTTP/1.1 is left as it is: after an upgrade another task has it.
 pub fn cork<S>(stream: S, protocol: Protocol) -> (CorkedStream<S>, Cork<S>) {
-    let shared = Arc::new(Mutex::new(Shared { stream, gathered: Vec::new(), sent: 0, needs_flush: false }));
+    let shared =
+        Arc::new(Mutex::new(Shared { stream, gathered: Vec::new(), sent: 0, needs_flush: false }));
     (CorkedStream { shared: shared.clone(), is_corked: protocol == Protocol::Http2 }, Cork(shared))
 }
 
 impl<S: AsyncWrite + Unpin> Shared<S> {
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.sent < self.gathered.len() {
-            match ready!(Pin::new(&mut self.stream).poll_write(context, &self.gathered[self.sent..]))? {
+            match ready!(
+                Pin::new(&mut self.stream).poll_write(context, &self.gathered[self.sent..])
+            )? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 count => self.sent += count,
             }
@@ -70,25 +73,38 @@ impl<S: AsyncWrite + Unpin> Cork<S> {
     ///
     /// # Errors
     /// Those of the connection and of the stream.
-    pub async fn run<E: From<io::Error>>(self, connection: impl Future<Output = Result<(), E>>) -> Result<(), E> {
+    pub async fn run<E: From<io::Error>>(
+        self,
+        connection: impl Future<Output = Result<(), E>>,
+    ) -> Result<(), E> {
         let mut connection = pin!(connection);
-        poll_fn(|context| match (connection.as_mut().poll(context), self.0.lock().poll_flush(context)) {
-            (Poll::Pending, Poll::Ready(Err(error))) => Poll::Ready(Err(error.into())),
-            // An orderly end has shut the stream down, which sends everything.
-            (polled, _) => polled,
+        poll_fn(|context| {
+            match (connection.as_mut().poll(context), self.0.lock().poll_flush(context)) {
+                (Poll::Pending, Poll::Ready(Err(error))) => Poll::Ready(Err(error.into())),
+                // An orderly end has shut the stream down, which sends everything.
+                (polled, _) => polled,
+            }
         })
         .await
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for CorkedStream<S> {
-    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.shared.lock().stream).poll_read(context, buffer)
     }
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for CorkedStream<S> {
-    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(context, &[IoSlice::new(bytes)])
     }
 
@@ -117,7 +133,11 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CorkedStream<S> {
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.is_corked { Poll::Ready(Ok(())) } else { Pin::new(&mut self.shared.lock().stream).poll_flush(context) }
+        if self.is_corked {
+            Poll::Ready(Ok(()))
+        } else {
+            Pin::new(&mut self.shared.lock().stream).poll_flush(context)
+        }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -138,11 +158,14 @@ mod tests {
 
     #[tokio::test]
     async fn small_writes_of_http2_wait_for_the_end_of_the_turn() {
-        for (protocol, length, early) in
-            [(Protocol::Http2, 300, 0), (Protocol::Http2, LARGE_BYTES, LARGE_BYTES), (Protocol::Http1, 300, 300)]
-        {
+        for (protocol, length, early) in [
+            (Protocol::Http2, 300, 0),
+            (Protocol::Http2, LARGE_BYTES, LARGE_BYTES),
+            (Protocol::Http1, 300, 300),
+        ] {
             let (mut client, server) = duplex(GATHERED_MAX);
-            let mut arrived = || client.read(&mut vec![0; GATHERED_MAX]).now_or_never().map_or(0, Result::unwrap);
+            let mut arrived =
+                || client.read(&mut vec![0; GATHERED_MAX]).now_or_never().map_or(0, Result::unwrap);
             let (mut stream, cork) = cork(server, protocol);
             stream.write_all(&vec![1; length]).await.unwrap();
             stream.flush().await.unwrap();
@@ -154,8 +177,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_reader_gets_everything_in_order() {
-        let lengths = [1, 300, LARGE_BYTES, 5, LARGE_BYTES - 1, 3 * GATHERED_MAX].into_iter().chain([3000; 30]);
-        let writes: Vec<Vec<u8>> = lengths.zip(0..).map(|(length, byte)| vec![byte; length]).collect();
+        let lengths = [1, 300, LARGE_BYTES, 5, LARGE_BYTES - 1, 3 * GATHERED_MAX]
+            .into_iter()
+            .chain([3000; 30]);
+        let writes: Vec<Vec<u8>> =
+            lengths.zip(0..).map(|(length, byte)| vec![byte; length]).collect();
         for shuts_down in [false, true] {
             let (mut client, server) = duplex(1000);
             let ((mut stream, cork), sent) = (cork(server, Protocol::Http2), writes.clone());
@@ -176,6 +202,9 @@ mod tests {
     async fn a_failed_flush_ends_the_connection() {
         let (mut stream, cork) = cork(duplex(1000).1, Protocol::Http2);
         stream.write_all(b"answer").await.unwrap();
-        assert_eq!(cork.run(pending::<io::Result<()>>()).await.unwrap_err().kind(), io::ErrorKind::BrokenPipe);
+        assert_eq!(
+            cork.run(pending::<io::Result<()>>()).await.unwrap_err().kind(),
+            io::ErrorKind::BrokenPipe
+        );
     }
 }

@@ -81,10 +81,13 @@ where
     }
     match listener.into_std() {
         // Asked directly: the runtime may not have heard of them.
-        Ok(listener) => std::iter::from_fn(|| listener.accept().ok()).take(BACKLOG).for_each(|(socket, _)| {
-            let socket = socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket));
-            socket.map_or_else(|error| tracing::debug!(%error, "connection lost"), begin);
-        }),
+        Ok(listener) => {
+            std::iter::from_fn(|| listener.accept().ok()).take(BACKLOG).for_each(|(socket, _)| {
+                let socket =
+                    socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket));
+                socket.map_or_else(|error| tracing::debug!(%error, "connection lost"), begin);
+            })
+        }
         Err(error) => tracing::debug!(%error, "cannot accept the queued connections"),
     }
     OpenConnections(ended)
@@ -121,7 +124,9 @@ pub async fn first_bytes<S: AsyncRead + AsyncWrite + Unpin>(
 }
 
 /// Reads until the bytes are HTTP/2's preface, or cannot become it. `None` when the client has left.
-async fn read_first<S: AsyncRead + Unpin>(stream: &mut S) -> io::Result<Option<(Protocol, Vec<u8>)>> {
+async fn read_first<S: AsyncRead + Unpin>(
+    stream: &mut S,
+) -> io::Result<Option<(Protocol, Vec<u8>)>> {
     let mut first = Vec::with_capacity(HTTP2_PREFACE.len());
     loop {
         let has_ended = stream.read_buf(&mut first).await? == 0;

@@ -9,5 +9,8 @@ use http::header::CONTENT_TYPE;
 
 /// Whether a request is a gRPC call.
 pub fn is_grpc<B>(request: &http::Request<B>) -> bool {
-    request.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+    request
+        .headers()
+        .get(CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }

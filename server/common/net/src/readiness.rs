@@ -52,13 +52,18 @@ impl Probe {
     /// The body of the answer, if that is 200 and comes within `limit`.
     pub fn get(&mut self, path: &'static str, limit: Duration) -> BoxFuture<'_, Option<Bytes>> {
         Box::pin(async move {
-            let (connection, body) = tokio::time::timeout(limit, self.request(path, limit)).await.ok()?.ok()?;
+            let (connection, body) =
+                tokio::time::timeout(limit, self.request(path, limit)).await.ok()?.ok()?;
             self.connection = Some(connection);
             body
         })
     }
 
-    async fn request(&mut self, path: &str, limit: Duration) -> Result<(Connection, Option<Bytes>)> {
+    async fn request(
+        &mut self,
+        path: &str,
+        limit: Duration,
+    ) -> Result<(Connection, Option<Bytes>)> {
         // The master may have closed it meanwhile.
         if let Some(kept) = self.connection.take()
             && let Ok(answered) = exchange(kept, path).await
@@ -72,10 +77,14 @@ impl Probe {
 
 async fn exchange(mut connection: Connection, path: &str) -> Result<(Connection, Option<Bytes>)> {
     connection.ready().await?;
-    let response =
-        connection.send_request(Request::get(path).header(header::HOST, "trireme").body(Empty::new())?).await?;
+    let response = connection
+        .send_request(Request::get(path).header(header::HOST, "trireme").body(Empty::new())?)
+        .await?;
     let is_ok = response.status() == StatusCode::OK;
-    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await.map_err(|error| anyhow!(error))?;
+    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX)
+        .collect()
+        .await
+        .map_err(|error| anyhow!(error))?;
     Ok((connection, is_ok.then(|| body.to_bytes())))
 }
 
@@ -95,11 +104,14 @@ mod tests {
                 assert_eq!(lines.next_line().await?.as_deref(), Some("GET /health HTTP/1.1"));
                 lines
                     .get_mut()
-                    .write_all(format!("HTTP/1.1 {status} \r\ncontent-length: 0\r\n\r\n").as_bytes())
+                    .write_all(
+                        format!("HTTP/1.1 {status} \r\ncontent-length: 0\r\n\r\n").as_bytes(),
+                    )
                     .await?;
                 Ok(lines)
             };
-            let (is_healthy, _) = tokio::try_join!(etcd_healthy(&address, Duration::from_secs(60)), serve)?;
+            let (is_healthy, _) =
+                tokio::try_join!(etcd_healthy(&address, Duration::from_secs(60)), serve)?;
             assert_eq!(is_healthy, status == 200);
         }
         Ok(())

@@ -10,8 +10,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use raft_node::{Certificate, MASTERS_GROUP, PEER_NAME, REPLICAS_GROUP};
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType,
+    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
+    DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType,
 };
 
 use crate::certificates::{BundleEntry, CertificateInfo, entries};
@@ -49,7 +49,12 @@ pub struct Subject {
 impl Subject {
     /// A client: a user of a group.
     pub fn client(user: &str, group: &str) -> Self {
-        Self { common_name: user.to_owned(), organization: Some(group.to_owned()), client: true, ..Self::default() }
+        Self {
+            common_name: user.to_owned(),
+            organization: Some(group.to_owned()),
+            client: true,
+            ..Self::default()
+        }
     }
 
     /// The API of one master, under every name that clients may know it by, the front door's included.
@@ -66,7 +71,8 @@ impl Subject {
         ]
         .map(str::to_owned)
         .to_vec();
-        names.extend(extra_names.iter().filter(|n| !names.contains(n)).cloned().collect::<Vec<_>>());
+        names
+            .extend(extra_names.iter().filter(|n| !names.contains(n)).cloned().collect::<Vec<_>>());
         Self { common_name: "kube-apiserver".to_owned(), names, server: true, ..Self::default() }
     }
 
@@ -89,7 +95,12 @@ impl Subject {
     /// The metrics port of a process that serves nothing else.
     pub fn metrics(name: &str) -> Self {
         let names = vec![name.to_owned(), "localhost".to_owned(), "127.0.0.1".to_owned()];
-        Self { common_name: format!("trireme:metrics:{name}"), names, server: true, ..Self::default() }
+        Self {
+            common_name: format!("trireme:metrics:{name}"),
+            names,
+            server: true,
+            ..Self::default()
+        }
     }
 
     /// A worker node.
@@ -143,7 +154,11 @@ pub(crate) fn ca_certificate(common_name: &str) -> CertificateParams {
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
+    params.key_usages = vec![
+        KeyUsagePurpose::KeyCertSign,
+        KeyUsagePurpose::CrlSign,
+        KeyUsagePurpose::DigitalSignature,
+    ];
     params.serial_number = Some(Certificate::new_serial().into());
     set_validity(&mut params, CA_VALIDITY);
     params.not_before = params.not_before.min((std::time::UNIX_EPOCH + CA_NOT_BEFORE).into());
@@ -160,7 +175,9 @@ impl CertificateAuthority {
     /// The authority whose `ca.crt` and `ca.key` have these texts. The first key signs.
     pub fn from_pem(cert_pem: String, key_pem: String) -> Result<Self> {
         let key = super::key_formats::key_pair(&key_pem)?;
-        let own = entries(&cert_pem).into_iter().min_by_key(|entry| entry.public_key != key.public_key_raw());
+        let own = entries(&cert_pem)
+            .into_iter()
+            .min_by_key(|entry| entry.public_key != key.public_key_raw());
         let own = own.context("no PEM certificate")?;
         Ok(Self { issuer: Issuer::from_ca_cert_pem(&own.pem, key)?, cert_pem, own, key_pem })
     }
@@ -174,15 +191,24 @@ impl CertificateAuthority {
     pub fn open_or_generate(cert: &Path, key: &Path) -> Result<Self> {
         recover_files(cert, key)?;
         if key.exists() {
-            return Self::from_pem(read_file(cert)?, read_file(key)?)
-                .with_context(|| format!("{} and its key are not a certificate authority", cert.display()));
+            return Self::from_pem(read_file(cert)?, read_file(key)?).with_context(|| {
+                format!("{} and its key are not a certificate authority", cert.display())
+            });
         }
-        ensure!(!cert.exists(), "{} is missing: copy the key of {} there", key.display(), cert.display());
+        ensure!(
+            !cert.exists(),
+            "{} is missing: copy the key of {} there",
+            key.display(),
+            cert.display()
+        );
         let authority = Self::generate()?;
         for folder in [cert.parent(), key.parent()].into_iter().flatten() {
             fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
         }
-        let pair = CertifiedKey { cert_pem: authority.cert_pem.clone(), key_pem: authority.key_pem.clone() };
+        let pair = CertifiedKey {
+            cert_pem: authority.cert_pem.clone(),
+            key_pem: authority.key_pem.clone(),
+        };
         pair.write_key_last(cert, key)?;
         Ok(authority)
     }
@@ -198,29 +224,39 @@ impl CertificateAuthority {
     }
 
     /// Issues a certificate for a key that exists.
-    pub fn certify(&self, key_pem: &str, subject: &Subject, validity: Duration) -> Result<CertifiedKey> {
+    pub fn certify(
+        &self,
+        key_pem: &str,
+        subject: &Subject,
+        validity: Duration,
+    ) -> Result<CertifiedKey> {
         let key = super::key_formats::key_pair(key_pem)?;
         let certificate = subject.certificate(validity)?.signed_by(&key, &self.issuer)?;
-        Ok(CertifiedKey { cert_pem: certificate.pem() + &self.chain_for(subject), key_pem: key_pem.to_owned() })
+        Ok(CertifiedKey {
+            cert_pem: certificate.pem() + &self.chain_for(subject),
+            key_pem: key_pem.to_owned(),
+        })
     }
 
     /// Signs a certificate request (PKCS#10, PEM) for `subject`, whatever subject the request names. Returns the certificate, PEM.
     pub fn sign(&self, request_pem: &str, subject: &Subject, validity: Duration) -> Result<String> {
-        let mut request =
-            CertificateSigningRequestParams::from_pem(request_pem).context("reading the certificate request")?;
+        let mut request = CertificateSigningRequestParams::from_pem(request_pem)
+            .context("reading the certificate request")?;
         request.params = subject.certificate(validity)?;
         Ok(request.signed_by(&self.issuer)?.pem() + &self.chain_for(subject))
     }
 
     /// A server shows the cross certificates, so that clients that trust only an earlier CA accept it.
     fn chain_for(&self, subject: &Subject) -> String {
-        let cross = entries(&self.key_pem).into_iter().filter(|entry| entry.issuer != entry.subject);
+        let cross =
+            entries(&self.key_pem).into_iter().filter(|entry| entry.issuer != entry.subject);
         cross.filter(|_| subject.server && !subject.client).map(|entry| entry.pem).collect()
     }
 
     /// Whether the CA is valid at a time. If not, the clock is wrong, as after a boot in 1970, or no new certificate would be valid.
     pub fn is_valid_at(&self, now_s: i64) -> bool {
-        CertificateInfo::read("", &self.own.pem).is_ok_and(|ca| (ca.not_before..ca.not_after).contains(&now_s))
+        CertificateInfo::read("", &self.own.pem)
+            .is_ok_and(|ca| (ca.not_before..ca.not_after).contains(&now_s))
     }
 
     /// Whether a certificate is not valid yet although the CA is: a clock was ahead when it was issued.
@@ -240,10 +276,17 @@ impl CertificateAuthority {
     }
 
     /// As [`CertificateAuthority::read_or_issue`], by a policy of the caller's.
-    pub fn read_or_renew(&self, stem: &Path, subject: &Subject, renewal: &RenewalPolicy) -> Result<CertifiedKey> {
+    pub fn read_or_renew(
+        &self,
+        stem: &Path,
+        subject: &Subject,
+        renewal: &RenewalPolicy,
+    ) -> Result<CertifiedKey> {
         if key_files(stem)[1].exists() {
             let pair = CertifiedKey::read(stem)?;
-            if !renewal.is_due(&pair)? && !self.is_postdated(&pair, trireme_process::clock::now_us() / 1_000_000)? {
+            if !renewal.is_due(&pair)?
+                && !self.is_postdated(&pair, trireme_process::clock::now_us() / 1_000_000)?
+            {
                 return Ok(pair);
             }
         }
@@ -271,7 +314,8 @@ impl Default for RenewalPolicy {
 impl RenewalPolicy {
     /// Whether this certificate is to be issued again.
     pub fn is_due(&self, pair: &CertifiedKey) -> Result<bool> {
-        let CertificateInfo { not_before, not_after, .. } = CertificateInfo::read("", &pair.cert_pem)?;
+        let CertificateInfo { not_before, not_after, .. } =
+            CertificateInfo::read("", &pair.cert_pem)?;
         let now = trireme_process::clock::now_us() / 1_000_000;
         Ok(self.force || is_due(not_before, not_after, now))
     }
@@ -294,7 +338,8 @@ mod tests {
 
     #[test]
     fn a_certificate_is_due_when_two_thirds_of_its_time_are_over() {
-        let check = |now: i64, expected: bool| assert_eq!(is_due(0, 300, now), expected, "{now} of 300");
+        let check =
+            |now: i64, expected: bool| assert_eq!(is_due(0, 300, now), expected, "{now} of 300");
         check(0, false);
         check(199, false);
         check(201, true);
@@ -305,7 +350,8 @@ mod tests {
     #[test]
     fn what_is_fresh_is_kept_and_what_is_forced_is_new() {
         let folder = tempfile::tempdir().unwrap();
-        let (authority, stem) = (CertificateAuthority::generate().unwrap(), folder.path().join("peer"));
+        let (authority, stem) =
+            (CertificateAuthority::generate().unwrap(), folder.path().join("peer"));
         let subject = Subject::master("m1");
         let first = authority.read_or_issue(&stem, &subject).unwrap();
         assert_eq!(authority.read_or_issue(&stem, &subject).unwrap().cert_pem, first.cert_pem);
@@ -326,7 +372,8 @@ mod tests {
     fn a_postdated_certificate_is_issued_again() {
         let folder = tempfile::tempdir().unwrap();
         let at = |name: &str| folder.path().join(name);
-        let authority = CertificateAuthority::open_or_generate(&at("ca.crt"), &at("ca.key")).unwrap();
+        let authority =
+            CertificateAuthority::open_or_generate(&at("ca.crt"), &at("ca.key")).unwrap();
         let subject = Subject::master("m1");
         let key = KeyPair::generate().unwrap();
         let mut params = subject.certificate(2 * VALIDITY).unwrap();
@@ -334,7 +381,8 @@ mod tests {
         let cert_pem = params.signed_by(&key, &authority.issuer).unwrap().pem();
         let postdated = CertifiedKey { cert_pem, key_pem: key.serialize_pem() };
         let now_s = trireme_process::clock::now_us() / 1_000_000;
-        let is_postdated = || authority.is_postdated(&CertifiedKey::read(&at("peer")).unwrap(), now_s).unwrap();
+        let is_postdated =
+            || authority.is_postdated(&CertifiedKey::read(&at("peer")).unwrap(), now_s).unwrap();
 
         postdated.write(&at("peer")).unwrap();
         assert!(is_postdated());

@@ -32,7 +32,8 @@ impl CertificateInfo {
     /// # Errors
     /// When there is none.
     pub fn read(name: &str, pem: &str) -> Result<Self> {
-        let first = Pem::iter_from_buffer(pem.as_bytes()).next().context("no PEM certificate")??;
+        let first =
+            Pem::iter_from_buffer(pem.as_bytes()).next().context("no PEM certificate")??;
         let parsed = first.parse_x509().context("no X.509 certificate")?;
         let validity = parsed.validity();
         Ok(Self {
@@ -94,7 +95,12 @@ pub fn entries(pem: &str) -> Vec<BundleEntry> {
         let (_, block) = x509_parser::pem::parse_x509_pem(pem.as_bytes()).ok()?;
         let parsed = block.parse_x509().ok()?;
         let (subject, issuer) = (parsed.subject().to_string(), parsed.issuer().to_string());
-        Some(BundleEntry { subject, issuer, public_key: parsed.public_key().subject_public_key.data.to_vec(), pem })
+        Some(BundleEntry {
+            subject,
+            issuer,
+            public_key: parsed.public_key().subject_public_key.data.to_vec(),
+            pem,
+        })
     };
     blocks(pem, "CERTIFICATE").into_iter().filter_map(entry).collect()
 }

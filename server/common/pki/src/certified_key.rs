@@ -29,9 +29,11 @@ pub fn key_files(stem: &Path) -> [PathBuf; 2] {
     if full == short || full[0].exists() {
         return full;
     }
-    let is_own = read_file(&short[0])
-        .and_then(|pem| certificates::parse(&pem))
-        .is_ok_and(|found| stem.file_name().is_some_and(|name| name == found.user.trim_start_matches("system:node:")));
+    let is_own =
+        read_file(&short[0]).and_then(|pem| certificates::parse(&pem)).is_ok_and(|found| {
+            stem.file_name()
+                .is_some_and(|name| name == found.user.trim_start_matches("system:node:"))
+        });
     // As in `--identity=admin.crt`.
     let names_a_file = stem.is_file() && short[0].exists();
     if is_own || names_a_file { short } else { full }
@@ -76,16 +78,19 @@ impl CertifiedKey {
 }
 
 pub(crate) fn recover_files(cert: &Path, key: &Path) -> Result<()> {
-    let (Ok(key_pem), Ok(cert_pem)) = (read_file(&key.with_extension(NEXT_KEY)), read_file(cert)) else {
+    let (Ok(key_pem), Ok(cert_pem)) = (read_file(&key.with_extension(NEXT_KEY)), read_file(cert))
+    else {
         return Ok(());
     };
     let next = key_formats::key_pair(&key_pem)?;
-    let fits = entries(&cert_pem).first().is_some_and(|leaf| leaf.public_key == next.public_key_raw());
+    let fits =
+        entries(&cert_pem).first().is_some_and(|leaf| leaf.public_key == next.public_key_raw());
     if fits { take_next_key(key) } else { Ok(()) }
 }
 
 fn take_next_key(key: &Path) -> Result<()> {
-    fs::rename(key.with_extension(NEXT_KEY), key).with_context(|| format!("writing {}", key.display()))
+    fs::rename(key.with_extension(NEXT_KEY), key)
+        .with_context(|| format!("writing {}", key.display()))
 }
 
 #[cfg(test)]
@@ -95,8 +100,10 @@ mod tests {
 
     #[test]
     fn a_crash_in_a_replacement_leaves_a_pair() {
-        let (folder, authority) = (tempfile::tempdir().unwrap(), CertificateAuthority::generate().unwrap());
-        let (stem, issue) = (folder.path().join("n1"), || authority.issue(&Subject::node("n1")).unwrap());
+        let (folder, authority) =
+            (tempfile::tempdir().unwrap(), CertificateAuthority::generate().unwrap());
+        let (stem, issue) =
+            (folder.path().join("n1"), || authority.issue(&Subject::node("n1")).unwrap());
         let (old, new) = (issue(), issue());
         // Before the certificate is written, and after.
         for expected in [&old, &new] {
@@ -112,8 +119,15 @@ mod tests {
     fn a_shortened_file_name_serves_only_its_own_node() {
         let folder = tempfile::tempdir().unwrap();
         let at = |name: &str| folder.path().join(name);
-        CertificateAuthority::generate().unwrap().issue(&Subject::node("web.east")).unwrap().write(&at("web")).unwrap();
-        for (stem, expected) in [("web.east", "web.key"), ("web.west", "web.west.key"), ("web.crt", "web.key")] {
+        CertificateAuthority::generate()
+            .unwrap()
+            .issue(&Subject::node("web.east"))
+            .unwrap()
+            .write(&at("web"))
+            .unwrap();
+        for (stem, expected) in
+            [("web.east", "web.key"), ("web.west", "web.west.key"), ("web.crt", "web.key")]
+        {
             assert_eq!(key_files(&at(stem))[1], at(expected));
         }
     }

@@ -45,7 +45,11 @@ pub struct MasterIdentity {
 impl CredentialFiles {
     /// The files in a master's `--tls-dir`.
     pub fn in_folder(tls_dir: &Path) -> Self {
-        Self { ca: tls_dir.join("ca.crt"), api: tls_dir.join("apiserver"), peer: tls_dir.join("peer") }
+        Self {
+            ca: tls_dir.join("ca.crt"),
+            api: tls_dir.join("apiserver"),
+            peer: tls_dir.join("peer"),
+        }
     }
 
     /// The paths of all files.
@@ -70,12 +74,18 @@ impl CredentialFiles {
             for (stem, pair) in [(&self.api, &api), (&self.peer, &peer)] {
                 let Some(pair) = pair else { continue };
                 let usable = tls::api_server(ca_pem, pair).map(drop);
-                errors.collect(usable.with_context(|| format!("{}.crt and .key are no pair", stem.display())));
-                let read = CertificateInfo::read("", &pair.cert_pem).with_context(|| stem.display().to_string());
+                errors.collect(
+                    usable.with_context(|| format!("{}.crt and .key are no pair", stem.display())),
+                );
+                let read = CertificateInfo::read("", &pair.cert_pem)
+                    .with_context(|| stem.display().to_string());
                 if let Some(certificate) = errors.collect(read)
                     && certificate.not_after < trireme_process::clock::now_us() / 1_000_000
                 {
-                    errors.push(format!("{}.crt has expired: `trireme certs issue` renews it", stem.display()));
+                    errors.push(format!(
+                        "{}.crt has expired: `trireme certs issue` renews it",
+                        stem.display()
+                    ));
                 }
             }
         }
@@ -101,8 +111,14 @@ impl MasterCredentials {
 
     /// The CA of a master that runs with them.
     pub fn active_ca(&self, authority: Option<Arc<CertificateAuthority>>) -> ActiveCa {
-        let leaves = [&self.api, &self.peer].into_iter().filter_map(|pair| entries(&pair.cert_pem).into_iter().next());
-        ActiveCa { ca_pem: self.ca_pem.clone(), authority, port_issuers: leaves.map(|leaf| leaf.issuer).collect() }
+        let leaves = [&self.api, &self.peer]
+            .into_iter()
+            .filter_map(|pair| entries(&pair.cert_pem).into_iter().next());
+        ActiveCa {
+            ca_pem: self.ca_pem.clone(),
+            authority,
+            port_issuers: leaves.map(|leaf| leaf.issuer).collect(),
+        }
     }
 
     /// Has metrics and reports show them.

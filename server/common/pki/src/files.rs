@@ -23,13 +23,18 @@ pub fn read_file(path: &Path) -> Result<String> {
 }
 
 fn open(path: &Path) -> io::Result<File> {
-    if let Ok(file) = OpenOptions::new().read(true).custom_flags(OFlags::NOFOLLOW.bits().cast_signed()).open(path) {
+    if let Ok(file) =
+        OpenOptions::new().read(true).custom_flags(OFlags::NOFOLLOW.bits().cast_signed()).open(path)
+    {
         return Ok(file);
     }
     let (link, file) = (fs::symlink_metadata(path)?, File::open(path)?);
     let owners = [0, file.metadata()?.uid()];
     if geteuid().is_root() && !(link.is_symlink() && owners.contains(&link.uid())) {
-        return Err(io::Error::other(format!("it is a link of the user {} to another user's file", link.uid())));
+        return Err(io::Error::other(format!(
+            "it is a link of the user {} to another user's file",
+            link.uid()
+        )));
     }
     Ok(file)
 }
@@ -51,7 +56,8 @@ pub fn keep_copy(path: &Path, replacement: &str) -> Result<()> {
     }
     let present = read_file(path)?;
     if present != replacement {
-        let copy = path.with_added_extension(format!("replaced-{}", trireme_process::clock::now_us()));
+        let copy =
+            path.with_added_extension(format!("replaced-{}", trireme_process::clock::now_us()));
         write_private(&copy, present.as_bytes())?;
         tracing::warn!("replacing {}; its content is kept in {}", path.display(), copy.display());
     }
@@ -66,7 +72,8 @@ fn write_whole(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     let mut file = file.with_context(|| format!("writing {}", partial.display()))?;
     // The master must be able to read a file that root has replaced in its directory.
     if geteuid().is_root()
-        && let (Ok(old), Ok(directory)) = (fs::symlink_metadata(path), fs::metadata(path.with_file_name(".")))
+        && let (Ok(old), Ok(directory)) =
+            (fs::symlink_metadata(path), fs::metadata(path.with_file_name(".")))
         && old.uid() == directory.uid()
         && old.uid() != 0
     {

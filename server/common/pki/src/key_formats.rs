@@ -19,7 +19,8 @@ pub fn key_pair(pem: &str) -> Result<KeyPair> {
         _ => return Ok(KeyPair::try_from(key.secret_der())?),
     };
     let mut wrapped = algorithms.iter().map(|algorithm| {
-        let fields = [der(INTEGER, &[0]), der(SEQUENCE, algorithm), der(OCTET_STRING, key.secret_der())];
+        let fields =
+            [der(INTEGER, &[0]), der(SEQUENCE, algorithm), der(OCTET_STRING, key.secret_der())];
         der(SEQUENCE, &fields.concat())
     });
     let pair = wrapped.find_map(|pkcs8| KeyPair::try_from(pkcs8).ok());
@@ -27,7 +28,8 @@ pub fn key_pair(pem: &str) -> Result<KeyPair> {
 }
 
 fn der(tag: u8, content: &[u8]) -> Vec<u8> {
-    let length: Vec<u8> = content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
+    let length: Vec<u8> =
+        content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
     match length[..] {
         [short @ ..0x80] => [&[tag, short], content].concat(),
         _ => [&[tag, 0x80 | length.len() as u8], &length[..], content].concat(),
@@ -49,7 +51,10 @@ mod tests {
             let (_, pkcs8) = parse_der(pair.serialized_der()).unwrap();
             let sec1 = STANDARD.encode(pkcs8.as_sequence().unwrap()[2].as_slice().unwrap());
             let label = "EC PRIVATE KEY";
-            for pem in [format!("-----BEGIN {label}-----\n{sec1}\n-----END {label}-----\n"), pair.serialize_pem()] {
+            for pem in [
+                format!("-----BEGIN {label}-----\n{sec1}\n-----END {label}-----\n"),
+                pair.serialize_pem(),
+            ] {
                 assert_eq!(key_pair(&pem).unwrap().public_key_raw(), pair.public_key_raw());
             }
         }

@@ -43,7 +43,11 @@ impl KeyWrapping {
         loop {
             let this = self.clone();
             match spawn_blocking(move || this.read(None)).await? {
-                Err(error) if error.downcast_ref::<KmsError>().is_some_and(|error| error.is_unavailable) => {
+                Err(error)
+                    if error
+                        .downcast_ref::<KmsError>()
+                        .is_some_and(|error| error.is_unavailable) =>
+                {
                     if !std::mem::replace(&mut is_logged, true) {
                         tracing::warn!("waiting for the KMS plugin: {error:#}");
                     }
@@ -56,7 +60,9 @@ impl KeyWrapping {
 
     /// Brings the file in line with the configuration, and keeps it so in the background.
     pub async fn maintain(self, keyring: Arc<Keyring>) {
-        if keyring.envelope().is_none() && self.config.as_ref().is_none_or(|it| it.active_plugin.is_none()) {
+        if keyring.envelope().is_none()
+            && self.config.as_ref().is_none_or(|it| it.active_plugin.is_none())
+        {
             return;
         }
         let mut pause = self.check(&keyring).await;
@@ -72,7 +78,9 @@ impl KeyWrapping {
     async fn check(&self, keyring: &Arc<Keyring>) -> Duration {
         let this = self.clone();
         let running = keyring.clone();
-        let outcome = spawn_blocking(move || this.update_file(&running)).await.unwrap_or_else(|it| Err(it.into()));
+        let outcome = spawn_blocking(move || this.update_file(&running))
+            .await
+            .unwrap_or_else(|it| Err(it.into()));
         let health = outcome.map_err(|error| format!("{error:#}"));
         match (keyring.kms_health.lock().replace(health.clone()), &health) {
             (Some(Err(_)), Ok(())) => tracing::info!("the KMS check passes again"),
@@ -84,7 +92,12 @@ impl KeyWrapping {
 
     fn read(&self, known: Option<Envelope>) -> Result<Keyring> {
         let plugins = self.config.as_ref().map_or(&[][..], |config| &config.plugins);
-        Keyring::parse_with(&crate::read_file(&self.path)?, &self.path.display().to_string(), plugins, known)
+        Keyring::parse_with(
+            &crate::read_file(&self.path)?,
+            &self.path.display().to_string(),
+            plugins,
+            known,
+        )
     }
 
     fn update_file(&self, running: &Keyring) -> Result<()> {
@@ -96,19 +109,33 @@ impl KeyWrapping {
             Some(config) => config.active_plugin.clone(),
             None => running.envelope().map(|envelope| envelope.file.kms),
         };
-        let wanted = plugin.map(|plugin| plugin.current_key_id().map(|key_id| (plugin, key_id))).transpose()?;
+        let wanted = plugin
+            .map(|plugin| plugin.current_key_id().map(|key_id| (plugin, key_id)))
+            .transpose()?;
         if wanted != present {
             // A read-only directory must not cost a paid call to the KMS at every retry.
             rustix::fs::access(self.path.with_file_name("."), rustix::fs::Access::WRITE_OK)
-                .map_err(|error| anyhow::anyhow!("cannot replace {}: {error}", self.path.display()))?;
-            let envelope = wanted.clone().map(|(plugin, key_id)| Envelope::generate(&plugin, key_id)).transpose()?;
+                .map_err(|error| {
+                    anyhow::anyhow!("cannot replace {}: {error}", self.path.display())
+                })?;
+            let envelope = wanted
+                .clone()
+                .map(|(plugin, key_id)| Envelope::generate(&plugin, key_id))
+                .transpose()?;
             *stored.envelope.lock() = envelope;
             let _lock = keyring::lock_directory(&self.path);
-            ensure!(crate::read_file(&self.path)? == before, "secrets.key changed while it was being wrapped");
+            ensure!(
+                crate::read_file(&self.path)? == before,
+                "secrets.key changed while it was being wrapped"
+            );
             crate::write_private(&self.path, stored.file_text().as_bytes())?;
             match wanted {
-                Some((plugin, key_id)) => tracing::info!(plugin = plugin.name, key_id, "wrapped secrets.key"),
-                None => tracing::warn!("secrets.key is in plain text: no kms provider is the first of its entry"),
+                Some((plugin, key_id)) => {
+                    tracing::info!(plugin = plugin.name, key_id, "wrapped secrets.key")
+                }
+                None => tracing::warn!(
+                    "secrets.key is in plain text: no kms provider is the first of its entry"
+                ),
             }
         }
         running.wrap_like(&stored);

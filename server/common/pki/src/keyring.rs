@@ -30,7 +30,9 @@ impl raft_state::Keyring for Keyring {
     fn open(&self, key: &[u8], key_id: u32, nonce: &[u8; 12], ciphertext: &[u8]) -> Option<Bytes> {
         let opener = &self.keys.iter().find(|key| key.id == key_id)?.cipher;
         let mut buffer = ciphertext.to_vec();
-        let plain = opener.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(key), &mut buffer).ok()?;
+        let plain = opener
+            .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(key), &mut buffer)
+            .ok()?;
         let length = plain.len();
         buffer.truncate(length);
         Some(buffer.into())
@@ -49,16 +51,27 @@ impl raft_state::Keyring for Keyring {
 impl Keyring {
     /// Encrypts with the key that was added last, even if it is not promoted yet.
     pub fn seal_with_newest(&self, purpose: &[u8], plain: &[u8]) -> Payload {
-        self.seal_with(self.staged().map_or(self.active(), |index| &self.keys[index]), purpose, plain, 0)
+        self.seal_with(
+            self.staged().map_or(self.active(), |index| &self.keys[index]),
+            purpose,
+            plain,
+            0,
+        )
     }
 
     fn seal_with(&self, sealing: &Key, key: &[u8], json: &[u8], splice_at: u32) -> Payload {
         let Key { id: key_id, cipher: sealer, .. } = sealing;
         let mut nonce = [0; 12];
-        self.random.fill(&mut nonce).expect("the system's randomness does not fail once it has begun");
+        self.random
+            .fill(&mut nonce)
+            .expect("the system's randomness does not fail once it has begun");
         let mut buffer = json.to_vec();
         sealer
-            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(key), &mut buffer)
+            .seal_in_place_append_tag(
+                Nonce::assume_unique_for_key(nonce),
+                Aad::from(key),
+                &mut buffer,
+            )
             .expect("an object is far below the cipher's limit");
         Payload::Sealed { key_id: *key_id, nonce, ciphertext: buffer.into(), splice_at }
     }
@@ -89,9 +102,14 @@ struct Key {
 
 impl Key {
     fn new(id: u32, bytes: [u8; KEY_BYTES]) -> Self {
-        let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &bytes).expect("AES-256 takes 32 bytes"));
+        let cipher = LessSafeKey::new(
+            UnboundKey::new(&AES_256_GCM, &bytes).expect("AES-256 takes 32 bytes"),
+        );
         let secret = Salt::new(HKDF_SHA256, DERIVATION_SALT).extract(&bytes);
-        let digest_key = secret.expand(&[b"keyed digests"], hmac::HMAC_SHA256).expect("one block of output").into();
+        let digest_key = secret
+            .expand(&[b"keyed digests"], hmac::HMAC_SHA256)
+            .expect("one block of output")
+            .into();
         Self { id, bytes, cipher, digest_key, is_retired: false }
     }
 
@@ -108,7 +126,12 @@ impl Key {
     }
 
     fn line(&self) -> String {
-        format!("{} {}{}\n", self.id, STANDARD.encode(self.bytes), if self.is_retired { RETIRED } else { "" })
+        format!(
+            "{} {}{}\n",
+            self.id,
+            STANDARD.encode(self.bytes),
+            if self.is_retired { RETIRED } else { "" }
+        )
     }
 }
 
@@ -141,7 +164,9 @@ impl Keyring {
 
     /// What it encrypts, and how its file is protected. Masters must agree on this.
     pub fn settings(&self) -> String {
-        let kms = self.envelope().map(|envelope| format!(" with the KMS plugin {}", envelope.file.kms.name));
+        let kms = self
+            .envelope()
+            .map(|envelope| format!(" with the KMS plugin {}", envelope.file.kms.name));
         format!("{}{}", self.resources, kms.unwrap_or_default())
     }
 
@@ -191,7 +216,12 @@ impl Keyring {
     }
 
     /// The same, with the arguments of [`Envelope::open`].
-    pub(crate) fn parse_with(text: &str, what: &str, plugins: &[KmsPlugin], known: Option<Envelope>) -> Result<Self> {
+    pub(crate) fn parse_with(
+        text: &str,
+        what: &str,
+        plugins: &[KmsPlugin],
+        known: Option<Envelope>,
+    ) -> Result<Self> {
         let wrapped = api_json::from_slice::<WrappedFile>(text.as_bytes()).ok();
         let opened = wrapped.map(|file| Envelope::open(file, plugins, known)).transpose();
         let (envelope, plain) = opened.with_context(|| format!("cannot decrypt {what}"))?.unzip();
@@ -200,7 +230,10 @@ impl Keyring {
             text.lines().map(str::trim).filter(|line| !line.is_empty()).map(Key::parse).collect();
         let keys = keys.with_context(|| format!("{what} contains a damaged key"))?;
         let active = keys.last().with_context(|| format!("{what} contains no key"))?;
-        ensure!(!active.is_retired, "the last key of {what} is the active one, and cannot be retired");
+        ensure!(
+            !active.is_retired,
+            "the last key of {what} is the active one, and cannot be retired"
+        );
         Ok(Self::new(keys, envelope))
     }
 
@@ -216,7 +249,10 @@ impl Keyring {
     /// Adds a key that opens, but does not seal until all masters have it.
     pub fn add(&mut self) -> Result<()> {
         ensure!(self.staged().is_none(), "a new key is waiting to be promoted");
-        self.keys.insert(0, Key::generate(self.active().id.checked_add(1).context("all key ids are used")?)?);
+        self.keys.insert(
+            0,
+            Key::generate(self.active().id.checked_add(1).context("all key ids are used")?)?,
+        );
         Ok(())
     }
 
@@ -230,14 +266,19 @@ impl Keyring {
     /// Retires the keys that are older than the active one.
     pub fn retire(&mut self) -> Result<()> {
         let active = self.active().id;
-        ensure!(self.keys.iter().any(|key| key.id < active && !key.is_retired), "no older key is in use");
+        ensure!(
+            self.keys.iter().any(|key| key.id < active && !key.is_retired),
+            "no older key is in use"
+        );
         self.keys.iter_mut().for_each(|key| key.is_retired = key.id < active);
         Ok(())
     }
 
     /// Whether this keyring decrypts everything that the other one does.
     pub fn has_keys_of(&self, other: &Self) -> bool {
-        other.keys.iter().all(|theirs| self.keys.iter().any(|own| own.id == theirs.id && own.bytes == theirs.bytes))
+        other.keys.iter().all(|theirs| {
+            self.keys.iter().any(|own| own.id == theirs.id && own.bytes == theirs.bytes)
+        })
     }
 
     /// Equal for equal keyrings, and no secret.
@@ -252,7 +293,10 @@ impl Keyring {
         let derive = |key: &Key| {
             let mut derived = [0; KEY_BYTES];
             let info = [purpose.as_bytes()];
-            let filled = salt.extract(&key.bytes).expand(&info, HKDF_SHA256).and_then(|okm| okm.fill(&mut derived));
+            let filled = salt
+                .extract(&key.bytes)
+                .expand(&info, HKDF_SHA256)
+                .and_then(|okm| okm.fill(&mut derived));
             filled.ok().context("the derived key has the wrong length")?;
             Ok(derived)
         };
@@ -270,7 +314,10 @@ impl Keyring {
 
     /// The text of its file, which is encrypted if a KMS plugin protects it.
     pub fn file_text(&self) -> String {
-        self.envelope.lock().as_mut().map_or_else(|| self.text(), |envelope| envelope.wrap(&self.text()))
+        self.envelope
+            .lock()
+            .as_mut()
+            .map_or_else(|| self.text(), |envelope| envelope.wrap(&self.text()))
     }
 
     /// The keys in plain text.
@@ -281,10 +328,18 @@ impl Keyring {
     /// Encrypts the keyring under a passphrase, for a backup. Takes a third of a second, so that guessing is slow.
     pub fn wrap(&self, passphrase: &[u8]) -> Result<WrappedKeys> {
         let (mut salt, mut nonce) = ([0; 16], [0; 12]);
-        self.random.fill(&mut salt).and_then(|()| self.random.fill(&mut nonce)).ok().context("no randomness")?;
+        self.random
+            .fill(&mut salt)
+            .and_then(|()| self.random.fill(&mut nonce))
+            .ok()
+            .context("no randomness")?;
         let mut text = self.text().into_bytes();
         wrapping(passphrase, &salt, ROUNDS)?
-            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(WRAPPING), &mut text)
+            .seal_in_place_append_tag(
+                Nonce::assume_unique_for_key(nonce),
+                Aad::from(WRAPPING),
+                &mut text,
+            )
             .ok()
             .context("the keyring is too large")?;
         Ok(WrappedKeys {
@@ -297,8 +352,10 @@ impl Keyring {
 
     /// Opens what [`Keyring::wrap`] made.
     pub fn unwrap(wrapped: &WrappedKeys, passphrase: &[u8]) -> Result<Self> {
-        let rounds = NonZeroU32::new(wrapped.iterations).filter(|rounds| rounds.get() <= ROUNDS_MAX);
-        let rounds = rounds.context("the backup's keys are wrapped in a way that this build does not know")?;
+        let rounds =
+            NonZeroU32::new(wrapped.iterations).filter(|rounds| rounds.get() <= ROUNDS_MAX);
+        let rounds = rounds
+            .context("the backup's keys are wrapped in a way that this build does not know")?;
         let nonce = wrapped.nonce[..].try_into().ok().context("the nonce has the wrong length")?;
         let mut buffer = wrapped.ciphertext.to_vec();
         let text = wrapping(passphrase, &wrapped.salt, rounds)?
@@ -329,7 +386,9 @@ pub fn passphrase(path: &Path) -> Result<Vec<u8>> {
 fn wrapping(passphrase: &[u8], salt: &[u8], rounds: NonZeroU32) -> Result<LessSafeKey> {
     let mut key = [0; KEY_BYTES];
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, rounds, salt, passphrase, &mut key);
-    Ok(LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &key).ok().context("the key has the wrong length")?))
+    Ok(LessSafeKey::new(
+        UnboundKey::new(&AES_256_GCM, &key).ok().context("the key has the wrong length")?,
+    ))
 }
 
 #[cfg(test)]
@@ -343,7 +402,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let keyring = Keyring::open_or_generate(&folder.path().join("keys")).unwrap();
         let again = Keyring::open(&folder.path().join("keys")).unwrap();
-        let Payload::Sealed { key_id, nonce, ciphertext, .. } = keyring.seal(b"/a", b"secret", 0) else { panic!() };
+        let Payload::Sealed { key_id, nonce, ciphertext, .. } = keyring.seal(b"/a", b"secret", 0)
+        else {
+            panic!()
+        };
         assert_eq!(again.open(b"/a", key_id, &nonce, &ciphertext).as_deref(), Some(&b"secret"[..]));
         assert_eq!(again.open(b"/b", key_id, &nonce, &ciphertext), None);
         assert_eq!(again.open(b"/a", key_id + 1, &nonce, &ciphertext), None);
@@ -353,7 +415,10 @@ mod tests {
     fn a_rotation_keeps_old_values_and_ends_old_tokens() {
         let mut keyring = Keyring::generate().unwrap();
         let old = keyring.derived("tokens").unwrap()[0];
-        let Payload::Sealed { key_id, nonce, ciphertext, .. } = keyring.seal(b"/a", b"secret", 0) else { panic!() };
+        let Payload::Sealed { key_id, nonce, ciphertext, .. } = keyring.seal(b"/a", b"secret", 0)
+        else {
+            panic!()
+        };
         assert!(keyring.promote().is_err() && keyring.retire().is_err());
         keyring.add().unwrap();
         assert!(keyring.add().is_err() && keyring.retire().is_err());

@@ -20,7 +20,8 @@ pub const TOKEN_PUBLIC_KEYS: &str = "sa.pub";
 pub const FRONT_PROXY_CA: &str = "front-proxy-ca";
 
 /// What stands before the scalar, and before the point, of a P-256 key in PKCS#8 (RFC 5915).
-const BEFORE_SCALAR: &[u8] = b"\x30\x81\x87\x02\x01\x00\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\
+const BEFORE_SCALAR: &[u8] =
+    b"\x30\x81\x87\x02\x01\x00\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\
     \x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07\x04\x6d\x30\x6b\x02\x01\x01\x04\x20";
 const BEFORE_POINT: &[u8] = b"\xa1\x44\x03\x42\x00";
 
@@ -39,8 +40,16 @@ impl InheritedKeys {
         let (path, stem) = (tls_dir.join(TOKEN_KEY), tls_dir.join(FRONT_PROXY_CA));
         let read_key = || key_formats::key_pair(&crate::read_file(&path)?);
         Ok(Self {
-            token_key: path.exists().then(read_key).transpose().with_context(|| path.display().to_string())?,
-            front_proxy_ca: stem.with_extension("key").exists().then(|| CertifiedKey::read(&stem)).transpose()?,
+            token_key: path
+                .exists()
+                .then(read_key)
+                .transpose()
+                .with_context(|| path.display().to_string())?,
+            front_proxy_ca: stem
+                .with_extension("key")
+                .exists()
+                .then(|| CertifiedKey::read(&stem))
+                .transpose()?,
         })
     }
 }
@@ -87,7 +96,10 @@ mod tests {
     #[test]
     fn a_seed_is_the_private_key() {
         let bytes = |hex: &str| -> Vec<u8> {
-            (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+            (0..hex.len())
+                .step_by(2)
+                .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
+                .collect()
         };
         let private = bytes("c9afa9d845ba75166b5c215767b1d6934e50c3db36e89b127b8a622b120f6721");
         let x = "60fed4ba255a9d31c961eb74c6356d68c049b8923b61fa6ce669622e60f29fb6";

@@ -22,7 +22,9 @@ impl PublicKeys {
         let before = self.0.len();
         for block in Pem::iter_from_buffer(pem) {
             let block = block.context("reading PEM")?;
-            self.0.extend(public_key(&block).with_context(|| format!("reading the {}", block.label))?);
+            self.0.extend(
+                public_key(&block).with_context(|| format!("reading the {}", block.label))?,
+            );
         }
         ensure!(self.0.len() > before, "data does not contain any valid RSA or ECDSA public keys");
         Ok(())
@@ -36,7 +38,9 @@ impl PublicKeys {
             "ES384" => &signature::ECDSA_P384_SHA384_FIXED,
             _ => return false,
         };
-        self.0.iter().any(|key| UnparsedPublicKey::new(algorithm, key).verify(message, signature).is_ok())
+        self.0
+            .iter()
+            .any(|key| UnparsedPublicKey::new(algorithm, key).verify(message, signature).is_ok())
     }
 }
 
@@ -44,7 +48,9 @@ fn public_key(block: &Pem) -> Result<Option<Vec<u8>>> {
     Ok(Some(match block.label.as_str() {
         "CERTIFICATE" => block.parse_x509()?.public_key().subject_public_key.data.to_vec(),
         "RSA PUBLIC KEY" => block.contents.clone(),
-        "PUBLIC KEY" => SubjectPublicKeyInfo::from_der(&block.contents)?.1.subject_public_key.data.to_vec(),
+        "PUBLIC KEY" => {
+            SubjectPublicKeyInfo::from_der(&block.contents)?.1.subject_public_key.data.to_vec()
+        }
         label @ ("PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY") => {
             let text = STANDARD.encode(&block.contents);
             let pem = format!("-----BEGIN {label}-----\n{text}\n-----END {label}-----\n");
@@ -64,7 +70,8 @@ mod tests {
 
     #[test]
     fn a_key_in_any_form_verifies_its_own_signatures_alone() {
-        let (pair, other, random) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap(), SystemRandom::new());
+        let (pair, other, random) =
+            (KeyPair::generate().unwrap(), KeyPair::generate().unwrap(), SystemRandom::new());
         let sign = |pair: &KeyPair| {
             let algorithm = &signature::ECDSA_P256_SHA256_FIXED_SIGNING;
             let key = EcdsaKeyPair::from_pkcs8(algorithm, pair.serialized_der(), &random).unwrap();

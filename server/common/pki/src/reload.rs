@@ -36,7 +36,10 @@ fn versions(files: &[PathBuf]) -> Vec<Option<FileVersion>> {
 
 /// Calls `reload` whenever a file has changed, for ever. It fails while only one of two files is new: then the old certificate stays
 /// in use, and it is called again at the next check.
-pub async fn watch_files(files: Vec<PathBuf>, mut reload: impl FnMut() -> Result<()> + Send + 'static) {
+pub async fn watch_files(
+    files: Vec<PathBuf>,
+    mut reload: impl FnMut() -> Result<()> + Send + 'static,
+) {
     let mut known = versions(&files);
     let mut ticks = tokio::time::interval(EVERY);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -49,7 +49,9 @@ pub fn renew_due(tls_dir: &Path) {
 }
 
 pub(crate) fn renew_at(tls_dir: &Path, now_s: i64) -> Result<()> {
-    let Some(authority) = CertificateAuthority::open(&tls_dir.join("ca.crt"), &tls_dir.join("ca.key"))? else {
+    let Some(authority) =
+        CertificateAuthority::open(&tls_dir.join("ca.crt"), &tls_dir.join("ca.key"))?
+    else {
         return Ok(());
     };
     let ca = CertificateInfo::read("", &authority.own.pem)?;
@@ -61,16 +63,20 @@ pub(crate) fn renew_at(tls_dir: &Path, now_s: i64) -> Result<()> {
         let Ok(old) = CertifiedKey::read(&stem) else { continue };
         // What an earlier CA has issued is due at once.
         let issuer = entries(&old.cert_pem).into_iter().next().map(|leaf| leaf.issuer);
-        let earlier = issuer.filter(|issuer| authority.predecessors().iter().any(|known| known.subject == *issuer));
+        let earlier = issuer
+            .filter(|issuer| authority.predecessors().iter().any(|known| known.subject == *issuer));
         let keeps_key = name != "admin" && earlier.is_none();
-        let (issuer, at_s) = earlier.map_or((ca.subject.clone(), now_s), |issuer| (issuer, i64::MAX));
+        let (issuer, at_s) =
+            earlier.map_or((ca.subject.clone(), now_s), |issuer| (issuer, i64::MAX));
         let Some((subject, validity)) = due(&old.cert_pem, &issuer, at_s)? else { continue };
         let new = match keeps_key {
             false => authority.issue_for(&subject, validity)?,
             true => authority.certify(&old.key_pem, &subject, validity)?,
         };
         let path = tls_dir.join("kubeconfig");
-        if let Some(text) = fs::read_to_string(&path).ok().filter(|text| kubeconfig::contains(text, &old)) {
+        if let Some(text) =
+            fs::read_to_string(&path).ok().filter(|text| kubeconfig::contains(text, &old))
+        {
             write_private(&path, kubeconfig::renewed(&text, &old, &new).as_bytes())?;
         }
         new.write(&stem)?;
@@ -83,13 +89,19 @@ pub(crate) fn renew_at(tls_dir: &Path, now_s: i64) -> Result<()> {
 fn due(cert_pem: &str, issuer: &str, now_s: i64) -> Result<Option<(Subject, Duration)>> {
     let (_, pem) = parse_x509_pem(cert_pem.as_bytes()).context("no PEM certificate")?;
     let certificate = pem.parse_x509()?;
-    let (from, until) = (certificate.validity().not_before.timestamp(), certificate.validity().not_after.timestamp());
+    let (from, until) = (
+        certificate.validity().not_before.timestamp(),
+        certificate.validity().not_after.timestamp(),
+    );
     let known = crate::certificates::parse(cert_pem)?;
     let is_fresh = from <= now_s && !is_due(from, until, now_s);
     if certificate.issuer().to_string() != issuer || known.groups.len() > 1 || is_fresh {
         return Ok(None);
     }
-    let names = certificate.subject_alternative_name()?.into_iter().flat_map(|found| &found.value.general_names);
+    let names = certificate
+        .subject_alternative_name()?
+        .into_iter()
+        .flat_map(|found| &found.value.general_names);
     let usages = certificate.extended_key_usage()?;
     let subject = Subject {
         common_name: known.user,
@@ -107,7 +119,10 @@ fn due(cert_pem: &str, issuer: &str, now_s: i64) -> Result<Option<(Subject, Dura
 pub fn names_and_issuer(cert_pem: &str) -> Result<(Vec<String>, String)> {
     let (_, pem) = parse_x509_pem(cert_pem.as_bytes()).context("no PEM certificate")?;
     let certificate = pem.parse_x509()?;
-    let names = certificate.subject_alternative_name()?.into_iter().flat_map(|found| &found.value.general_names);
+    let names = certificate
+        .subject_alternative_name()?
+        .into_iter()
+        .flat_map(|found| &found.value.general_names);
     Ok((names.filter_map(text).collect(), certificate.issuer().to_string()))
 }
 
@@ -115,7 +130,8 @@ pub fn names_and_issuer(cert_pem: &str) -> Result<(Vec<String>, String)> {
 pub fn add_names(names: &mut Vec<String>, wanted: &[String]) -> bool {
     let count = names.len();
     for name in wanted {
-        let name = name.parse::<IpAddr>().map_or_else(|_| name.clone(), |address| address.to_string());
+        let name =
+            name.parse::<IpAddr>().map_or_else(|_| name.clone(), |address| address.to_string());
         if !names.contains(&name) {
             names.push(name);
         }
@@ -144,13 +160,22 @@ mod tests {
     fn what_is_due_is_renewed_with_its_names() {
         let folder = tempfile::tempdir().unwrap();
         let at = |name: &str| folder.path().join(name);
-        let authority = CertificateAuthority::open_or_generate(&at("ca.crt"), &at("ca.key")).unwrap();
+        let authority =
+            CertificateAuthority::open_or_generate(&at("ca.crt"), &at("ca.key")).unwrap();
         let subject = Subject::api_server(&["m1".to_owned(), "fd00::1".to_owned()]);
         let api = authority.read_or_issue(&at("apiserver"), &subject).unwrap();
-        let admin = authority.read_or_issue(&at("admin"), &Subject::client("admin", "system:masters")).unwrap();
-        fs::write(at("kubeconfig"), kubeconfig::administrator("https://m1:6443", &authority.cert_pem, &admin)).unwrap();
-        let (read, now_s) =
-            (|name| CertifiedKey::read(&at(name)).unwrap(), trireme_process::clock::now_us() / 1_000_000);
+        let admin = authority
+            .read_or_issue(&at("admin"), &Subject::client("admin", "system:masters"))
+            .unwrap();
+        fs::write(
+            at("kubeconfig"),
+            kubeconfig::administrator("https://m1:6443", &authority.cert_pem, &admin),
+        )
+        .unwrap();
+        let (read, now_s) = (
+            |name| CertifiedKey::read(&at(name)).unwrap(),
+            trireme_process::clock::now_us() / 1_000_000,
+        );
 
         // Fresh; a clock in 1970; a clock beyond the end of the CA.
         for time_s in [now_s + 200 * DAY_S, 0, now_s + 4000 * DAY_S] {
@@ -160,13 +185,15 @@ mod tests {
         renew_at(folder.path(), now_s + 400 * DAY_S).unwrap();
         let (new_api, new_admin) = (read("apiserver"), read("admin"));
         assert!(new_api.cert_pem != api.cert_pem && new_api.key_pem == api.key_pem);
-        let (renewed, validity) = due(&new_api.cert_pem, "CN=trireme-ca", i64::MAX).unwrap().unwrap();
+        let (renewed, validity) =
+            due(&new_api.cert_pem, "CN=trireme-ca", i64::MAX).unwrap().unwrap();
         assert_eq!(
             (renewed.names, renewed.server, renewed.client, validity),
             (subject.names, true, false, crate::VALIDITY)
         );
         assert_ne!(new_admin.key_pem, admin.key_pem);
-        let expected = kubeconfig::administrator("https://m1:6443", &authority.cert_pem, &new_admin);
+        let expected =
+            kubeconfig::administrator("https://m1:6443", &authority.cert_pem, &new_admin);
         assert_eq!(fs::read_to_string(at("kubeconfig")).unwrap(), expected);
     }
 }

@@ -48,7 +48,9 @@ impl CertificateAuthority {
         let mut found = entries(self.key_pem());
         // An administrator's `ca.key` may have the CA's own certificate, and those above it. Only a root CA is rotated.
         let is_root = |ca: &BundleEntry| ca.issuer == ca.subject;
-        found.retain(|entry| is_root(&self.own) && is_root(entry) && entry.public_key != self.own.public_key);
+        found.retain(|entry| {
+            is_root(&self.own) && is_root(entry) && entry.public_key != self.own.public_key
+        });
         found
     }
 
@@ -69,26 +71,48 @@ impl CertificateAuthority {
 
     /// The first stage: a new CA is trusted beside this one.
     pub fn with_successor(&self) -> Result<Self> {
-        ensure!(self.own.issuer == self.own.subject, "the cluster's CA is an intermediate one, which is not rotated");
+        ensure!(
+            self.own.issuer == self.own.subject,
+            "the cluster's CA is an intermediate one, which is not rotated"
+        );
         // A verifier finds an issuer by its name, which must therefore differ from that of every earlier CA.
         let (key, name) = (KeyPair::generate()?, format!("trireme-ca@{}", now_us()));
-        let certificates = format!("{}\n{}", self.cert_pem.trim_end(), ca_certificate(&name).self_signed(&key)?.pem());
-        let own = blocks(self.key_pem(), "PRIVATE KEY").into_iter().next().context("ca.key has no key")?;
-        Self::from_pem(certificates, own + &key.serialize_pem() + &blocks(self.key_pem(), "CERTIFICATE").concat())
+        let certificates = format!(
+            "{}\n{}",
+            self.cert_pem.trim_end(),
+            ca_certificate(&name).self_signed(&key)?.pem()
+        );
+        let own = blocks(self.key_pem(), "PRIVATE KEY")
+            .into_iter()
+            .next()
+            .context("ca.key has no key")?;
+        Self::from_pem(
+            certificates,
+            own + &key.serialize_pem() + &blocks(self.key_pem(), "CERTIFICATE").concat(),
+        )
     }
 
     /// The second stage: the new CA signs.
     pub fn promoted(&self) -> Result<Self> {
-        let key_pem = blocks(self.key_pem(), "PRIVATE KEY").into_iter().nth(1).context("there is no new CA")?;
+        let key_pem = blocks(self.key_pem(), "PRIVATE KEY")
+            .into_iter()
+            .nth(1)
+            .context("there is no new CA")?;
         let key = key_formats::key_pair(&key_pem)?;
         let mut trusted = entries(&self.cert_pem);
         // First, for programs that read one certificate of a file.
         trusted.sort_by_key(|entry| entry.public_key != key.public_key_raw());
         ensure!(trusted[0].public_key == key.public_key_raw(), "ca.crt lacks the new CA");
-        let cross = ca_certificate(&certificates::parse(&trusted[0].pem)?.user).signed_by(&key, &self.issuer)?;
-        let mut lineage = [vec![cross.pem(), self.own.pem.clone()], blocks(self.key_pem(), "CERTIFICATE")].concat();
+        let cross = ca_certificate(&certificates::parse(&trusted[0].pem)?.user)
+            .signed_by(&key, &self.issuer)?;
+        let mut lineage =
+            [vec![cross.pem(), self.own.pem.clone()], blocks(self.key_pem(), "CERTIFICATE")]
+                .concat();
         lineage.truncate(2 * PREDECESSORS_MAX);
-        Self::from_pem(trusted.into_iter().map(|entry| entry.pem).collect(), key_pem + &lineage.concat())
+        Self::from_pem(
+            trusted.into_iter().map(|entry| entry.pem).collect(),
+            key_pem + &lineage.concat(),
+        )
     }
 
     /// The third stage: no other CA is trusted.
@@ -109,14 +133,21 @@ impl CaFiles {
     pub fn install(self, tls_dir: &Path) -> Result<()> {
         let _writing = renewal::WRITING.lock();
         let (cert, key) = (tls_dir.join("ca.crt"), tls_dir.join("ca.key"));
-        let old = CertificateAuthority::open(&cert, &key)?.context("this master has no ca.key in its --tls-dir")?;
+        let old = CertificateAuthority::open(&cert, &key)?
+            .context("this master has no ca.key in its --tls-dir")?;
         let new = CertificateAuthority::from_pem(self.certificates, self.keys)?;
-        ensure!(new.own.public_key == new.issuer.key().public_key_raw(), "no certificate matches the key");
+        ensure!(
+            new.own.public_key == new.issuer.key().public_key_raw(),
+            "no certificate matches the key"
+        );
         ensure!(new.own.is_in(&old.cert_pem), "this master does not trust {} yet", new.own.subject);
         ensure!(old.own.is_in(&new.cert_pem), "{} still signs on this master", old.own.subject);
         let path = tls_dir.join("kubeconfig");
         if let Ok(text) = fs::read_to_string(&path) {
-            write_private(&path, kubeconfig::swapped(&text, &old.cert_pem, &new.cert_pem).as_bytes())?;
+            write_private(
+                &path,
+                kubeconfig::swapped(&text, &old.cert_pem, &new.cert_pem).as_bytes(),
+            )?;
         }
         write_public(&cert, new.cert_pem.as_bytes())?;
         write_private(&key, new.key_pem().as_bytes())?;
@@ -136,8 +167,10 @@ mod tests {
     use crate::{CertifiedKey, Subject, tls};
 
     fn accepts(ca_pem: &str, server: &CertifiedKey) -> bool {
-        let chain: Vec<_> = CertificateDer::pem_slice_iter(server.cert_pem.as_bytes()).flatten().collect();
-        let verifier = WebPkiServerVerifier::builder(Arc::new(tls::roots(ca_pem).unwrap())).build().unwrap();
+        let chain: Vec<_> =
+            CertificateDer::pem_slice_iter(server.cert_pem.as_bytes()).flatten().collect();
+        let verifier =
+            WebPkiServerVerifier::builder(Arc::new(tls::roots(ca_pem).unwrap())).build().unwrap();
         let name = ServerName::try_from("localhost").unwrap();
         verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], UnixTime::now()).is_ok()
     }
@@ -145,7 +178,10 @@ mod tests {
     #[test]
     fn a_ca_whose_certificate_is_in_its_key_file_is_not_rotated() {
         let ca = CertificateAuthority::generate().unwrap();
-        let both = CertificateAuthority::from_pem(ca.cert_pem.clone(), [ca.key_pem(), ca.cert_pem.as_str()].concat());
+        let both = CertificateAuthority::from_pem(
+            ca.cert_pem.clone(),
+            [ca.key_pem(), ca.cert_pem.as_str()].concat(),
+        );
         assert!(!both.unwrap().has_predecessor());
     }
 
@@ -158,15 +194,24 @@ mod tests {
         let read = |name| CertifiedKey::read(&at(name)).unwrap();
         open().read_or_issue(&at("apiserver"), &Subject::api_server(&[])).unwrap();
         open().read_or_issue(&at("peer"), &Subject::master("m1")).unwrap();
-        let admin = open().read_or_issue(&at("admin"), &Subject::client("admin", "system:masters")).unwrap();
-        fs::write(at("kubeconfig"), kubeconfig::administrator("https://m1", &open().cert_pem, &admin)).unwrap();
+        let admin = open()
+            .read_or_issue(&at("admin"), &Subject::client("admin", "system:masters"))
+            .unwrap();
+        fs::write(
+            at("kubeconfig"),
+            kubeconfig::administrator("https://m1", &open().cert_pem, &admin),
+        )
+        .unwrap();
         let mut bundles = vec![open().cert_pem];
         for _ in 0..=PREDECESSORS_MAX {
             let trusted = open().with_successor().unwrap();
             let promoted = trusted.promoted().unwrap();
             assert!(promoted.files().install(folder.path()).is_err(), "the first stage is skipped");
             trusted.files().install(folder.path()).unwrap();
-            assert!(promoted.alone().unwrap().files().install(folder.path()).is_err(), "the second stage is skipped");
+            assert!(
+                promoted.alone().unwrap().files().install(folder.path()).is_err(),
+                "the second stage is skipped"
+            );
             assert!(open().has_successor() && accepts(bundles.last().unwrap(), &read("peer")));
             let old_keys = ["apiserver", "peer", "admin"].map(|name| (name, read(name).key_pem));
             promoted.files().install(folder.path()).unwrap();
@@ -176,7 +221,8 @@ mod tests {
             assert!(!open().trusts_predecessor() && accepts(&open().cert_pem, &read("peer")));
             bundles.push(open().cert_pem);
         }
-        let accepted: Vec<bool> = bundles.iter().map(|bundle| accepts(bundle, &read("apiserver"))).collect();
+        let accepted: Vec<bool> =
+            bundles.iter().map(|bundle| accepts(bundle, &read("apiserver"))).collect();
         assert_eq!(accepted, [false, true, true, true, true]);
         assert_eq!(entries(&read("admin").cert_pem)[0].issuer, open().own.subject);
         let expected = kubeconfig::administrator("https://m1", &open().cert_pem, &read("admin"));

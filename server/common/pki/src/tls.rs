@@ -19,7 +19,9 @@ pub fn install_provider() {
 }
 
 fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>> {
-    CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().context("reading PEM certificates")
+    CertificateDer::pem_slice_iter(pem.as_bytes())
+        .collect::<Result<_, _>>()
+        .context("reading PEM certificates")
 }
 
 fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>> {
@@ -37,7 +39,10 @@ pub fn roots(ca_pem: &str) -> Result<RootCertStore> {
 
 /// A port where a client certificate is checked when the client has one; without, the client is anonymous.
 pub fn api_server(ca_pem: &str, pair: &CertifiedKey) -> Result<Arc<ServerConfig>> {
-    server(WebPkiClientVerifier::builder(Arc::new(roots(ca_pem)?)).allow_unauthenticated().build()?, pair)
+    server(
+        WebPkiClientVerifier::builder(Arc::new(roots(ca_pem)?)).allow_unauthenticated().build()?,
+        pair,
+    )
 }
 
 /// A port where every client needs a certificate of the cluster's authority. gRPC clients speak HTTP/2; HTTP/1.1 is for `/health`
@@ -47,7 +52,10 @@ pub fn mutual_server(ca_pem: &str, pair: &CertifiedKey) -> Result<Arc<ServerConf
 }
 
 /// A port whose clients are checked by `verifier`.
-pub fn server(verifier: Arc<dyn ClientCertVerifier>, pair: &CertifiedKey) -> Result<Arc<ServerConfig>> {
+pub fn server(
+    verifier: Arc<dyn ClientCertVerifier>,
+    pair: &CertifiedKey,
+) -> Result<Arc<ServerConfig>> {
     let mut config = ServerConfig::builder()
         .with_client_cert_verifier(verifier)
         .with_single_cert(certificates(&pair.cert_pem)?, private_key(&pair.key_pem)?)?;
@@ -57,7 +65,9 @@ pub fn server(verifier: Arc<dyn ClientCertVerifier>, pair: &CertifiedKey) -> Res
 
 /// A client that trusts the cluster's authority and has no certificate.
 pub fn anonymous_client(ca_pem: &str) -> Result<Arc<ClientConfig>> {
-    Ok(Arc::new(ClientConfig::builder().with_root_certificates(roots(ca_pem)?).with_no_client_auth()))
+    Ok(Arc::new(
+        ClientConfig::builder().with_root_certificates(roots(ca_pem)?).with_no_client_auth(),
+    ))
 }
 
 /// User and groups of a verified client certificate; `None` when it names no user.
@@ -78,7 +88,10 @@ mod tests {
         let authority = CertificateAuthority::generate().unwrap();
         let pair = authority.issue(&Subject::client("system:node:n1", "system:nodes")).unwrap();
         let der = certificates(&pair.cert_pem).unwrap().remove(0);
-        assert_eq!(subject(&der), Some(("system:node:n1".to_owned(), vec!["system:nodes".to_owned()])));
+        assert_eq!(
+            subject(&der),
+            Some(("system:node:n1".to_owned(), vec!["system:nodes".to_owned()]))
+        );
     }
 
     #[test]

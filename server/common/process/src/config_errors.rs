@@ -64,6 +64,9 @@ mod tests {
         let mut outer = ConfigErrors::default();
         assert_eq!(outer.collect(inner.into_result()), None);
         outer.push("three");
-        assert_eq!(outer.into_result().unwrap_err().to_string(), "3 errors:\n  one\n  two\n  three");
+        assert_eq!(
+            outer.into_result().unwrap_err().to_string(),
+            "3 errors:\n  one\n  two\n  three"
+        );
     }
 }

@@ -38,6 +38,10 @@ impl Confirmation {
         write!(stderr(), "{loss}\nContinue? [y/N] ").map_err(|_| Declined)?;
         let mut answer = String::new();
         stdin().read_line(&mut answer).map_err(|_| Declined)?;
-        if matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") { Ok(()) } else { Err(Declined) }
+        if matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+            Ok(())
+        } else {
+            Err(Declined)
+        }
     }
 }

@@ -5,8 +5,10 @@
 const SPANS: &str = "trireme_span=info";
 
 /// Log targets of release 0.2.0, each with the target of the same code.
-const RENAMED: [(&str, &str); 2] =
-    [("trireme_endpoints", "trireme_operations"), ("trireme_endpoints::upgrade", "trireme_upgrade")];
+const RENAMED: [(&str, &str); 2] = [
+    ("trireme_endpoints", "trireme_operations"),
+    ("trireme_endpoints::upgrade", "trireme_upgrade"),
+];
 
 /// Adds the directive for spans, and translates the targets of earlier releases. An empty filter logs errors.
 pub fn expand(filter: &str) -> String {
@@ -17,7 +19,8 @@ pub fn expand(filter: &str) -> String {
     let mut inherited = vec![SPANS.to_owned()];
     let mut named = Vec::new();
     for directive in given {
-        let (target, rest) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
+        let (target, rest) =
+            directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
         for (old, new) in RENAMED {
             if let Some(module) = target.strip_prefix(old) {
                 named.push(format!("{new}{module}{rest}"));
@@ -40,8 +43,14 @@ mod tests {
         for (filter, expected) in [
             ("", "error"),
             ("info,trireme=debug,trireme_span=off", "info,trireme=debug,trireme_span=off"),
-            ("trireme_endpoints=debug", "trireme_upgrade=debug,trireme_operations=debug,trireme_endpoints=debug"),
-            ("trireme_endpoints::ca_rotation", "trireme_operations::ca_rotation,trireme_endpoints::ca_rotation"),
+            (
+                "trireme_endpoints=debug",
+                "trireme_upgrade=debug,trireme_operations=debug,trireme_endpoints=debug",
+            ),
+            (
+                "trireme_endpoints::ca_rotation",
+                "trireme_operations::ca_rotation,trireme_endpoints::ca_rotation",
+            ),
             (
                 "trireme_endpoints::upgrade=off",
                 "trireme_operations::upgrade=off,trireme_upgrade=off,trireme_endpoints::upgrade=off",

@@ -20,18 +20,23 @@ pub fn share_bytes(masters: u64) -> Option<u64> {
 /// The workers of a runtime: one for each processor, or what `TOKIO_WORKER_THREADS` says, as far as the memory allows.
 pub fn worker_threads() -> usize {
     let requested = std::env::var("TOKIO_WORKER_THREADS").ok().and_then(|count| count.parse().ok());
-    let wanted = requested.or_else(|| std::thread::available_parallelism().ok()).map_or(1, usize::from);
-    memory_limit_bytes().map_or(wanted, |bytes| wanted.min((bytes / BYTES_PER_WORKER).max(2) as usize))
+    let wanted =
+        requested.or_else(|| std::thread::available_parallelism().ok()).map_or(1, usize::from);
+    memory_limit_bytes()
+        .map_or(wanted, |bytes| wanted.min((bytes / BYTES_PER_WORKER).max(2) as usize))
 }
 
 /// `read` returns an empty text for a missing file.
 fn limit_bytes(masters: u64, read: impl Fn(&Path) -> String) -> Option<u64> {
     let share = |bytes: u64| (bytes / masters).max(SHARE_BYTES_MIN).min(bytes);
-    let is_master =
-        |pid: &&str| read(&Path::new("/proc").join(pid).join("cmdline")).split('\0').nth(1) == Some("server");
-    let is_shared = |group: &Path| read(&group.join("cgroup.procs")).lines().filter(is_master).count() != 1;
+    let is_master = |pid: &&str| {
+        read(&Path::new("/proc").join(pid).join("cmdline")).split('\0').nth(1) == Some("server")
+    };
+    let is_shared =
+        |group: &Path| read(&group.join("cgroup.procs")).lines().filter(is_master).count() != 1;
     let machine = read(Path::new("/proc/meminfo"));
-    let total_kib = machine.lines().find_map(|line| line.strip_prefix("MemTotal:")?.strip_suffix("kB"))?;
+    let total_kib =
+        machine.lines().find_map(|line| line.strip_prefix("MemTotal:")?.strip_suffix("kB"))?;
     let mut lowest = share(total_kib.trim().parse::<u64>().ok()? * 1024);
     for line in read(Path::new("/proc/self/cgroup")).lines() {
         let [_, controllers, group] = line.splitn(3, ':').collect::<Vec<_>>()[..] else { continue };
@@ -44,10 +49,15 @@ fn limit_bytes(masters: u64, read: impl Fn(&Path) -> String) -> Option<u64> {
         };
         // A container without a cgroup namespace sees the host's path, and has only the end of it mounted.
         let parts: Vec<&str> = group.split('/').filter(|part| !part.is_empty()).collect();
-        let mut candidates = (0..=parts.len()).map(|skipped| Path::new(mount).join(parts[skipped..].join("/")));
+        let mut candidates =
+            (0..=parts.len()).map(|skipped| Path::new(mount).join(parts[skipped..].join("/")));
         let own = candidates.find(|directory| !read(&directory.join("cgroup.procs")).is_empty());
-        for directory in own.iter().flat_map(|own| own.ancestors()).take_while(|it| it.starts_with(mount)) {
-            for limit in files.iter().filter_map(|file| read(&directory.join(file)).trim().parse().ok()) {
+        for directory in
+            own.iter().flat_map(|own| own.ancestors()).take_while(|it| it.starts_with(mount))
+        {
+            for limit in
+                files.iter().filter_map(|file| read(&directory.join(file)).trim().parse().ok())
+            {
                 lowest = lowest.min(limit);
                 if share(limit) < lowest && is_shared(directory) {
                     lowest = share(limit);
@@ -68,7 +78,13 @@ mod tests {
             ("0::/a/b", "a/b", "a/b/memory.max", "max", 4096),
             ("0::/a/b", "a/b", "a/memory.max", "1000\n", 1000),
             ("0::/", "", "memory.high", "900", 900),
-            ("3:cpu:/\n4:memory:/a", "memory/a", "memory/a/memory.limit_in_bytes", "9223372036854771712", 4096),
+            (
+                "3:cpu:/\n4:memory:/a",
+                "memory/a",
+                "memory/a/memory.limit_in_bytes",
+                "9223372036854771712",
+                4096,
+            ),
             ("4:memory:/docker/1", "memory", "memory/memory.limit_in_bytes", "800", 800),
             ("4:memory:/docker/1/a", "memory/a", "memory/a/memory.limit_in_bytes", "700", 700),
         ] {
@@ -86,9 +102,13 @@ mod tests {
 
     #[test]
     fn masters_divide_only_what_they_share() {
-        for (limit_mib, processes, expected_mib) in
-            [(99_999_u64, "1", 2000), (900, "1\n9", 900), (900, "1\n2", 300), (600, "1\n2", 256), (4000, "1", 2000)]
-        {
+        for (limit_mib, processes, expected_mib) in [
+            (99_999_u64, "1", 2000),
+            (900, "1\n9", 900),
+            (900, "1\n2", 300),
+            (600, "1\n2", 256),
+            (4000, "1", 2000),
+        ] {
             let read = |path: &Path| match path.to_str().unwrap() {
                 "/proc/meminfo" => format!("MemTotal: {} kB", 6000 << 10),
                 "/proc/self/cgroup" => "0::/".to_owned(),
@@ -97,7 +117,11 @@ mod tests {
                 "/sys/fs/cgroup/memory.max" => (limit_mib << 20).to_string(),
                 _ => String::new(),
             };
-            assert_eq!(limit_bytes(3, read), Some(expected_mib << 20), "{limit_mib}, {processes:?}");
+            assert_eq!(
+                limit_bytes(3, read),
+                Some(expected_mib << 20),
+                "{limit_mib}, {processes:?}"
+            );
         }
     }
 }

@@ -21,9 +21,13 @@ mod tests {
 
     #[test]
     fn sizes_are_quantities() {
-        for (text, expected) in
-            [("0", 0), ("18446744073709551615", u64::MAX), ("2Ti", 2 << 40), ("1.5Gi", 3 << 29), ("8G", 8_000_000_000)]
-        {
+        for (text, expected) in [
+            ("0", 0),
+            ("18446744073709551615", u64::MAX),
+            ("2Ti", 2 << 40),
+            ("1.5Gi", 3 << 29),
+            ("8G", 8_000_000_000),
+        ] {
             assert_eq!(bytes(text), Ok(expected), "{text}");
         }
         for text in ["", "Gi", "-1Gi", "512m", "8GB"] {

@@ -81,7 +81,10 @@ mod tests {
         let name = format!("trireme-test-{}", std::process::id());
         let sockets = [
             (path.display().to_string(), UnixDatagram::bind(&path).unwrap()),
-            (format!("@{name}"), UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap()),
+            (
+                format!("@{name}"),
+                UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap(),
+            ),
         ];
         for (address, socket) in sockets {
             send(&address, "READY=1").unwrap();

@@ -20,7 +20,12 @@ const EVERY: Duration = Duration::from_secs(1);
 const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
 
 /// Exports spans for as long as the process runs. Spans that the collector does not take are lost: keeping them would cost memory.
-pub(super) async fn run(mut ended: mpsc::Receiver<SpanData>, web: HttpClient, url: Uri, member: String) {
+pub(super) async fn run(
+    mut ended: mpsc::Receiver<SpanData>,
+    web: HttpClient,
+    url: Uri,
+    member: String,
+) {
     let mut complained: Option<Instant> = None;
     loop {
         let mut spans = Vec::new();

@@ -54,7 +54,11 @@ impl Args {
 
 impl TraceSampler {
     /// The span of a request; `None` when it is not traced.
-    pub fn begin<B>(&self, request: &http::Request<B>, name: impl FnOnce() -> String) -> Option<Span> {
+    pub fn begin<B>(
+        &self,
+        request: &http::Request<B>,
+        name: impl FnOnce() -> String,
+    ) -> Option<Span> {
         let header = request.headers().get("traceparent").and_then(|header| header.to_str().ok());
         let parent = header.and_then(SpanContext::parse);
         let is_drawn = || u64::from(rand::random::<u32>()) < self.below;

@@ -8,13 +8,20 @@ use raft_trace::{AttributeValue, SpanData, SpanKind};
 /// The export request for a member's spans.
 pub(super) fn request(member: &str, spans: Vec<SpanData>) -> pb::ExportTraceServiceRequest {
     let version = env!("CARGO_PKG_VERSION");
-    let about = [("service.name", "trireme"), ("service.version", version), ("service.instance.id", member)];
-    let attributes = about.into_iter().map(|(key, text)| attribute(key, &AttributeValue::from(text))).collect();
+    let about = [
+        ("service.name", "trireme"),
+        ("service.version", version),
+        ("service.instance.id", member),
+    ];
+    let attributes =
+        about.into_iter().map(|(key, text)| attribute(key, &AttributeValue::from(text))).collect();
     let scope = Some(pb::Scope { name: "trireme".to_owned(), version: version.to_owned() });
     let spans = spans.into_iter().map(span).collect();
     let scope_spans = vec![pb::ScopeSpans { scope, spans }];
     let resource = Some(pb::Resource { attributes });
-    pb::ExportTraceServiceRequest { resource_spans: vec![pb::ResourceSpans { resource, scope_spans }] }
+    pb::ExportTraceServiceRequest {
+        resource_spans: vec![pb::ResourceSpans { resource, scope_spans }],
+    }
 }
 
 fn span(ended: SpanData) -> pb::Span {

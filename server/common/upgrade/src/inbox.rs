@@ -18,8 +18,8 @@ use trireme_https::connection_identity::ClusterCertificate;
 use trireme_pki::write_private;
 
 use super::{
-    BINARY, BINARY_BYTES_MAX, CHUNK_BYTES, CONFIRMATION, INBOX, KEYS_PATH, MachineState, MachineStatus, ORDER, PATH,
-    Phase, SignedOrder, TRUSTED_KEYS, digest,
+    BINARY, BINARY_BYTES_MAX, CHUNK_BYTES, CONFIRMATION, INBOX, KEYS_PATH, MachineState,
+    MachineStatus, ORDER, PATH, Phase, SignedOrder, TRUSTED_KEYS, digest,
 };
 
 /// Adds a master's routes.
@@ -29,10 +29,13 @@ pub fn with_inbox(router: Router) -> Router {
         if shown.is_some_and(|shown| shown.is_valid && shown.certificate.is_in("system:masters")) {
             return serve(request).await;
         }
-        let why = "forbidden: an upgrade needs a certificate of system:masters from the cluster's own CA";
+        let why =
+            "forbidden: an upgrade needs a certificate of system:masters from the cluster's own CA";
         Status::not_authorized(why.to_owned()).into_response()
     });
-    let router = router.route(PATH, for_administrators.clone()).route(&format!("{PATH}/{{*part}}"), for_administrators);
+    let router = router
+        .route(PATH, for_administrators.clone())
+        .route(&format!("{PATH}/{{*part}}"), for_administrators);
     router.route(KEYS_PATH, get(async || Json(trusted_keys())))
 }
 
@@ -43,7 +46,9 @@ pub fn serve(request: Request) -> BoxFuture<'static, Response> {
         let Ok(body) = axum::body::to_bytes(body, CHUNK_BYTES).await else {
             return Status::too_large(CHUNK_BYTES).into_response();
         };
-        match tokio::task::spawn_blocking(move || answer(&head.method, head.uri.path(), &body)).await {
+        match tokio::task::spawn_blocking(move || answer(&head.method, head.uri.path(), &body))
+            .await
+        {
             Ok(Ok(Some(answer))) => Json(answer).into_response(),
             Ok(Ok(None)) => Status::no_such_path().into_response(),
             Ok(Err(error)) => Status::bad_request(format!("{error:#}")).into_response(),
@@ -59,7 +64,9 @@ fn trusted_keys() -> String {
 /// Root's record, in which an order has failed if its unit has ended without a result, as in a power failure.
 fn current_state() -> Result<MachineState> {
     // systemd has such a link for each unit that runs. That of this process's own unit shows that it keeps them.
-    let runs = |unit: &str| Path::new(&format!("/run/systemd/units/invocation:trireme-{unit}.service")).is_symlink();
+    let runs = |unit: &str| {
+        Path::new(&format!("/run/systemd/units/invocation:trireme-{unit}.service")).is_symlink()
+    };
     let is_idle = || !runs("upgrade") && (runs("server") || runs("node"));
     let was_idle = is_idle();
     let mut state = MachineState::read()?;
@@ -74,7 +81,9 @@ fn current_state() -> Result<MachineState> {
 
 /// `None` for an unknown path, and on a machine that `trireme install` has not made.
 fn answer(method: &Method, path: &str, body: &[u8]) -> Result<Option<Value>> {
-    let (Some(part), Ok(inbox)) = (path.strip_prefix(PATH), fs::metadata(INBOX)) else { return Ok(None) };
+    let (Some(part), Ok(inbox)) = (path.strip_prefix(PATH), fs::metadata(INBOX)) else {
+        return Ok(None);
+    };
     let state = current_state()?;
     if (method, part) == (&Method::GET, "") {
         let (architecture, running) = (std::env::consts::ARCH.to_owned(), running()?);
@@ -89,17 +98,26 @@ fn answer(method: &Method, path: &str, body: &[u8]) -> Result<Option<Value>> {
         return Ok(None);
     }
     // The node runs as root, and would follow links that the master's user has made.
-    ensure!(inbox.uid() == rustix::process::geteuid().as_raw(), "this machine is upgraded through its master");
+    ensure!(
+        inbox.uid() == rustix::process::geteuid().as_raw(),
+        "this machine is upgraded through its master"
+    );
     match part.strip_prefix("/binary/") {
         Some(offset) => {
-            let offset = offset.parse().ok().filter(|offset| *offset < BINARY_BYTES_MAX).context("invalid offset")?;
-            let file = OpenOptions::new().write(true).create(true).truncate(offset == 0).open(BINARY);
+            let offset = offset
+                .parse()
+                .ok()
+                .filter(|offset| *offset < BINARY_BYTES_MAX)
+                .context("invalid offset")?;
+            let file =
+                OpenOptions::new().write(true).create(true).truncate(offset == 0).open(BINARY);
             file.and_then(|file| file.write_all_at(body, offset)).context(BINARY)?;
         }
         None if part == "/order" => {
             let signed: SignedOrder = api_json::from_slice(body)?;
             // A request is sent again when its answer is lost in the restart.
-            let is_repeated = state.latest.as_ref().is_some_and(|(latest, _)| signed.order.contains(latest));
+            let is_repeated =
+                state.latest.as_ref().is_some_and(|(latest, _)| signed.order.contains(latest));
             if !is_repeated {
                 let order = signed.verify(&state, &trusted_keys())?;
                 write_private(Path::new(ORDER), body)?;

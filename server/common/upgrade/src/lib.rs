@@ -77,10 +77,21 @@ pub struct SignedOrder {
 impl SignedOrder {
     /// The order, if it is good for the machine with this state and these public keys.
     pub fn verify(&self, state: &MachineState, trusted_keys: &str) -> Result<Order> {
-        ensure!(is_signed(trusted_keys, &self.order, &self.signature), "no key in {TRUSTED_KEYS} has signed the order");
+        ensure!(
+            is_signed(trusted_keys, &self.order, &self.signature),
+            "no key in {TRUSTED_KEYS} has signed the order"
+        );
         let order: Order = api_json::from_str(&self.order)?;
-        ensure!(order.machine == state.name, "the order is for {}, and this is {}", order.machine, state.name);
-        ensure!(order.challenge == state.challenge, "the order is outdated: another upgrade may be in progress");
+        ensure!(
+            order.machine == state.name,
+            "the order is for {}, and this is {}",
+            order.machine,
+            state.name
+        );
+        ensure!(
+            order.challenge == state.challenge,
+            "the order is outdated: another upgrade may be in progress"
+        );
         Ok(order)
     }
 }
@@ -156,10 +167,18 @@ mod tests {
     #[test]
     fn an_order_is_good_for_one_binary_on_one_machine_once() {
         let [own, second, foreign] = [(); 3].map(|()| UpgradeKey::generate().unwrap());
-        let state = MachineState { name: "m1".to_owned(), challenge: "now".to_owned(), latest: None };
+        let state =
+            MachineState { name: "m1".to_owned(), challenge: "now".to_owned(), latest: None };
         let signed = |key: &UpgradeKey, machine: &str, challenge: &str| {
             let (machine, challenge) = (machine.to_owned(), challenge.to_owned());
-            let order = Order { machine, challenge, digest: "given".to_owned(), level: 1, timeout_s: 1, change: None };
+            let order = Order {
+                machine,
+                challenge,
+                digest: "given".to_owned(),
+                level: 1,
+                timeout_s: 1,
+                change: None,
+            };
             let order = api_json::to_string(&order).unwrap();
             SignedOrder { signature: key.sign(&order).unwrap(), order }
         };
@@ -169,7 +188,11 @@ mod tests {
         for (order, keys, expected) in [
             (signed(&foreign, "m1", "now"), keys.as_str(), "no key"),
             (good.clone(), "", "no key"),
-            (SignedOrder { order: good.order.replace("given", "other"), ..good.clone() }, &keys, "no key"),
+            (
+                SignedOrder { order: good.order.replace("given", "other"), ..good.clone() },
+                &keys,
+                "no key",
+            ),
             (SignedOrder { signature: "?".to_owned(), ..good.clone() }, &keys, "no key"),
             (signed(&own, "m2", "now"), &keys, "is for m2"),
             (signed(&own, "m1", "earlier"), &keys, "outdated"),

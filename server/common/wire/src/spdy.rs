@@ -35,7 +35,8 @@ fn id(stream: usize) -> u32 {
 }
 
 fn frame(first_word: u32, flags: u8, payload: &[u8]) -> Vec<u8> {
-    [&first_word.to_be_bytes()[..], &[flags], &(payload.len() as u32).to_be_bytes()[1..], payload].concat()
+    [&first_word.to_be_bytes()[..], &[flags], &(payload.len() as u32).to_be_bytes()[1..], payload]
+        .concat()
 }
 
 /// Opens a stream of a `streamType`. Streams are opened in the order of their numbers, from 0.
@@ -82,7 +83,9 @@ pub async fn read(connection: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame
         match first_word {
             SYN_REPLY => return Ok(Frame::Reply),
             GO_AWAY => return Ok(Frame::End),
-            id if id >> 31 == 0 && !payload.is_empty() => return Ok(Frame::Data(id as usize / 2, payload)),
+            id if id >> 31 == 0 && !payload.is_empty() => {
+                return Ok(Frame::Data(id as usize / 2, payload));
+            }
             _ => {}
         }
     }

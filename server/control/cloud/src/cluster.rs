@@ -32,7 +32,8 @@ const BATCH: usize = 256;
 pub struct Selection(pub &'static Kind, pub &'static [&'static str]);
 
 /// The Services that have a load balancer, or had one.
-pub static BALANCED_SERVICES: Selection = Selection(&SERVICE, &["LoadBalancer", "load-balancer-cleanup"]);
+pub static BALANCED_SERVICES: Selection =
+    Selection(&SERVICE, &["LoadBalancer", "load-balancer-cleanup"]);
 /// The nodes that run containers, or are a cloud's.
 pub static MACHINES: Selection = Selection(&NODE, &["podCIDR", "providerID", "node.cloudprovider"]);
 
@@ -53,30 +54,56 @@ impl Cluster {
     /// The objects of a selection in a namespace; in all when it is empty.
     pub fn list<T: View>(&self, selection: Selection, namespace: &str) -> Vec<T> {
         let (snapshot, matches) = (self.store.snapshot(), selection.matcher());
-        let prefix = if namespace.is_empty() { selection.0.key_prefix() } else { selection.0.key(namespace, "") };
+        let prefix = if namespace.is_empty() {
+            selection.0.key_prefix()
+        } else {
+            selection.0.key(namespace, "")
+        };
         let selected = snapshot.range(prefix.as_bytes(), None).filter(|entry| matches(entry));
-        selected.filter_map(|entry| api_json::from_slice(&entry.value()).ok()).map(T::from_json).collect()
+        selected
+            .filter_map(|entry| api_json::from_slice(&entry.value()).ok())
+            .map(T::from_json)
+            .collect()
     }
 
     /// Returns when an object of some selections may have changed after a revision.
     pub async fn changed(&self, selections: &[Selection], after: Revision) {
-        let waits: Vec<_> = selections.iter().map(|selection| Box::pin(self.next_change(*selection, after))).collect();
+        let waits: Vec<_> = selections
+            .iter()
+            .map(|selection| Box::pin(self.next_change(*selection, after)))
+            .collect();
         select_all(waits).await;
     }
 
     async fn next_change(&self, selection: Selection, after: Revision) {
-        let Ok(mut cursor) = self.store.watch(selection.0.key_prefix().as_bytes(), after) else { return };
+        let Ok(mut cursor) = self.store.watch(selection.0.key_prefix().as_bytes(), after) else {
+            return;
+        };
         let matches = selection.matcher();
-        while cursor.next(BATCH).await.is_ok_and(|batch| !batch.events.iter().any(|event| matches(&event.entry))) {}
+        while cursor
+            .next(BATCH)
+            .await
+            .is_ok_and(|batch| !batch.events.iter().any(|event| matches(&event.entry)))
+        {}
     }
 
     /// Merges a patch into an object that is still as it was read, and reads it again.
-    pub async fn patch<T: View>(&self, kind: &'static Kind, object: &mut T, patch: T) -> Result<()> {
+    pub async fn patch<T: View>(
+        &self,
+        kind: &'static Kind,
+        object: &mut T,
+        patch: T,
+    ) -> Result<()> {
         self.merge(kind, "", object.json_mut(), patch.into_json()).await
     }
 
     /// As [`Cluster::patch`], for the status.
-    pub async fn patch_status<T: View>(&self, kind: &'static Kind, object: &mut T, patch: T) -> Result<()> {
+    pub async fn patch_status<T: View>(
+        &self,
+        kind: &'static Kind,
+        object: &mut T,
+        patch: T,
+    ) -> Result<()> {
         self.merge(kind, "status", object.json_mut(), patch.into_json()).await
     }
 
@@ -88,22 +115,38 @@ impl Cluster {
         patch: Value,
     ) -> Result<()> {
         let metadata = PartialObjectMetadata::of(object).metadata();
-        self.call(kind, metadata, Verb::Merge { subresource, patch, at: revision(metadata) }).await?;
+        self.call(kind, metadata, Verb::Merge { subresource, patch, at: revision(metadata) })
+            .await?;
         let key = kind.key(metadata.namespace(), metadata.name());
-        let stored =
-            self.store.snapshot().get(key.as_bytes()).and_then(|entry| api_json::from_slice(&entry.value()).ok());
+        let stored = self
+            .store
+            .snapshot()
+            .get(key.as_bytes())
+            .and_then(|entry| api_json::from_slice(&entry.value()).ok());
         *object = stored.unwrap_or_default();
         Ok(())
     }
 
     pub async fn delete(&self, kind: &'static Kind, object: &ObjectMeta) -> Result<()> {
-        let delete = Verb::Delete { uid: None, at: revision(object), grace_period_s: None, propagation: None };
+        let delete = Verb::Delete {
+            uid: None,
+            at: revision(object),
+            grace_period_s: None,
+            propagation: None,
+        };
         self.call(kind, object, delete).await
     }
 
     /// Records a warning about an object.
-    pub async fn warn(&self, kind: &'static Kind, object: &ObjectMeta, reason: &str, message: &str) {
-        let (namespace, name, now) = (object.namespace(), object.name(), Time::at(self.api.now_us()));
+    pub async fn warn(
+        &self,
+        kind: &'static Kind,
+        object: &ObjectMeta,
+        reason: &str,
+        message: &str,
+    ) {
+        let (namespace, name, now) =
+            (object.namespace(), object.name(), Time::at(self.api.now_us()));
         let event = typed!(Event {
             metadata: { generate_name: format!("{name}-"), namespace: if kind.namespaced() { namespace } else { "default" } },
             involved_object: { api_version: "v1", kind: kind.kind, namespace, name, uid: object.uid() },
@@ -126,9 +169,11 @@ impl Cluster {
             trusted: false,
         };
         let address = Address { group: kind.group, plural: kind.plural, namespace, name };
-        Box::pin(self.api.call(&caller, &address, verb)).await.map(drop).map_err(|refusal| match refusal.reason {
-            api_rest::StatusReason::Conflict => Status::aborted(refusal.message),
-            _ => Status::unknown(refusal.message),
+        Box::pin(self.api.call(&caller, &address, verb)).await.map(drop).map_err(|refusal| {
+            match refusal.reason {
+                api_rest::StatusReason::Conflict => Status::aborted(refusal.message),
+                _ => Status::unknown(refusal.message),
+            }
         })
     }
 }

@@ -36,7 +36,11 @@ pub struct Settings {
 pub fn run(store: Arc<dyn Store>, api: Arc<Api>, settings: Settings) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let (mut status, cluster) = (store.status(), Cluster { store, api });
-        let Some(provider) = settings.provider.open(&cluster, settings.pool, settings.virtual_address) else { return };
+        let Some(provider) =
+            settings.provider.open(&cluster, settings.pool, settings.virtual_address)
+        else {
+            return;
+        };
         while status.wait_for(|status| status.leads).await.is_ok() {
             tokio::select! {
                 () = Box::pin(controllers::run(&cluster, &*provider)) => return,

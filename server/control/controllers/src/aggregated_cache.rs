@@ -133,9 +133,18 @@ impl AggregatedCache {
     }
 
     /// The cached dependents of an owner, each with its group.
-    pub(crate) fn dependents<'a>(&'a self, owner: &'a Meta) -> impl Iterator<Item = (&'a CachedGroup, &'a Meta)> {
+    pub(crate) fn dependents<'a>(
+        &'a self,
+        owner: &'a Meta,
+    ) -> impl Iterator<Item = (&'a CachedGroup, &'a Meta)> {
         let all = self.groups.values().flat_map(|group| {
-            group.objects.by_owner.get(&owner.uid).into_iter().flatten().map(move |meta| (group, &**meta))
+            group
+                .objects
+                .by_owner
+                .get(&owner.uid)
+                .into_iter()
+                .flatten()
+                .map(move |meta| (group, &**meta))
         });
         all.filter(|(_, meta)| owner.namespace.is_empty() || meta.namespace == owner.namespace)
     }

@@ -27,7 +27,12 @@ pub struct Change {
 
 impl Change {
     /// The change of an object of which the view has the metadata only.
-    pub fn new(kind: &'static Kind, key: Key, old: Option<Arc<Meta>>, new: Option<Arc<Meta>>) -> Self {
+    pub fn new(
+        kind: &'static Kind,
+        key: Key,
+        old: Option<Arc<Meta>>,
+        new: Option<Arc<Meta>>,
+    ) -> Self {
         Self { kind, key, old, new, pods: [None, None], objects: [None, None] }
     }
 

@@ -50,14 +50,20 @@ pub struct Target {
 impl Target {
     /// The address of an object of a kind.
     pub fn of(kind: &'static Kind, namespace: &str, name: &str) -> Self {
-        Self { group: kind.group, plural: kind.plural, namespace: namespace.to_owned(), name: name.to_owned() }
+        Self {
+            group: kind.group,
+            plural: kind.plural,
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+        }
     }
 
     /// The key under which the object is stored.
     pub fn storage_key(&self) -> String {
         let group = if self.group.is_empty() { "core" } else { self.group };
         let separator = if self.namespace.is_empty() { "" } else { "/" };
-        ["/registry/", group, "/", self.plural, "/", &self.namespace, separator, &self.name].concat()
+        ["/registry/", group, "/", self.plural, "/", &self.namespace, separator, &self.name]
+            .concat()
     }
 }
 
@@ -129,9 +135,13 @@ fn merge_patch(old: &Value, new: &Value) -> Option<Value> {
     let (Value::Object(before), Value::Object(after)) = (old, new) else {
         return (old != new).then(|| new.clone());
     };
-    let removed = before.keys().filter(|field| !after.contains_key(field)).map(|field| (field.clone(), Value::Null));
+    let removed = before
+        .keys()
+        .filter(|field| !after.contains_key(field))
+        .map(|field| (field.clone(), Value::Null));
     let changed = after.iter().filter_map(|(field, value)| {
-        let patch = before.get(field).map_or_else(|| Some(value.clone()), |old| merge_patch(old, value))?;
+        let patch =
+            before.get(field).map_or_else(|| Some(value.clone()), |old| merge_patch(old, value))?;
         Some((field.clone(), patch))
     });
     let patch: Map = removed.chain(changed).collect();
@@ -326,7 +336,8 @@ fn with_field<K: View, T: View>(field: Field<K, T>, value: T) -> K {
 
 /// A merge patch of a status that fails on another object of the same name.
 pub(crate) fn status_patch<K: HasStatus>(meta: &Meta, fields: K::Status) -> Value {
-    let mut patch = K::from_json(typed!(PartialObjectMetadata { metadata: { uid: meta.uid } }).into_json());
+    let mut patch =
+        K::from_json(typed!(PartialObjectMetadata { metadata: { uid: meta.uid } }).into_json());
     *patch.entry(K::STATUS_FIELD) = fields;
     patch.into_json()
 }
@@ -334,7 +345,10 @@ pub(crate) fn status_patch<K: HasStatus>(meta: &Meta, fields: K::Status) -> Valu
 impl Intent {
     /// Creates an object. The name is empty when the object has a `generateName`.
     pub fn create<K: Resource>(namespace: &str, name: &str, object: K) -> Self {
-        Self::Create { target: Target::of(K::resource(), namespace, name), object: object.into_json() }
+        Self::Create {
+            target: Target::of(K::resource(), namespace, name),
+            object: object.into_json(),
+        }
     }
 
     /// Replaces an object, if it is still as the view has it.
@@ -351,11 +365,19 @@ impl Intent {
     /// Merges fields into an object's status, if the object is still as the view has it.
     pub fn merge_status<K: HasStatus>(meta: &Meta, fields: K::Status) -> Self {
         let target = Target::of(K::resource(), &meta.namespace, &meta.name);
-        Self::PatchStatus { target, at: Some(meta.revision), patch: with_field(K::STATUS_FIELD, fields).into_json() }
+        Self::PatchStatus {
+            target,
+            at: Some(meta.revision),
+            patch: with_field(K::STATUS_FIELD, fields).into_json(),
+        }
     }
 
     /// Merges fields into the status of the object with this UID, if it still has the revision `at` when one is given.
-    pub fn write_status<K: HasStatus>(meta: &Meta, at: Option<Revision>, fields: K::Status) -> Self {
+    pub fn write_status<K: HasStatus>(
+        meta: &Meta,
+        at: Option<Revision>,
+        fields: K::Status,
+    ) -> Self {
         let target = Target::of(K::resource(), &meta.namespace, &meta.name);
         Self::PatchStatus { target, at, patch: status_patch::<K>(meta, fields) }
     }
@@ -367,12 +389,20 @@ impl Intent {
 
     /// Merge patch of an object, if it is still as the view has it.
     fn patch(kind: &'static Kind, meta: &Meta, patch: Value) -> Self {
-        Self::Patch { target: Target::of(kind, &meta.namespace, &meta.name), at: Some(meta.revision), patch }
+        Self::Patch {
+            target: Target::of(kind, &meta.namespace, &meta.name),
+            at: Some(meta.revision),
+            patch,
+        }
     }
 
     /// Deletes an object, if it is still as the view has it.
     pub fn delete(kind: &'static Kind, meta: &Meta) -> Self {
-        let deletion = Deletion { uid: Some(meta.uid.clone()), at: Some(meta.revision), ..Deletion::default() };
+        let deletion = Deletion {
+            uid: Some(meta.uid.clone()),
+            at: Some(meta.revision),
+            ..Deletion::default()
+        };
         Self::Delete { target: Target::of(kind, &meta.namespace, &meta.name), deletion }
     }
 
@@ -390,17 +420,28 @@ impl Intent {
 
     /// Removes a finalizer.
     pub fn remove_finalizer(kind: &'static Kind, meta: &Meta, name: &str) -> Self {
-        let others: Vec<&str> = meta.finalizers.iter().map(String::as_str).filter(|own| *own != name).collect();
+        let others: Vec<&str> =
+            meta.finalizers.iter().map(String::as_str).filter(|own| *own != name).collect();
         Self::merge_metadata(kind, meta, typed!(ObjectMeta { finalizers: others }))
     }
 
     /// An event of the type Normal.
-    pub fn normal(kind: &'static Kind, meta: &Meta, reason: &'static str, message: impl Into<String>) -> Self {
+    pub fn normal(
+        kind: &'static Kind,
+        meta: &Meta,
+        reason: &'static str,
+        message: impl Into<String>,
+    ) -> Self {
         Self::event(kind, meta, "Normal", reason, message.into())
     }
 
     /// An event of the type Warning.
-    pub fn warning(kind: &'static Kind, meta: &Meta, reason: &'static str, message: impl Into<String>) -> Self {
+    pub fn warning(
+        kind: &'static Kind,
+        meta: &Meta,
+        reason: &'static str,
+        message: impl Into<String>,
+    ) -> Self {
         Self::event(kind, meta, "Warning", reason, message.into())
     }
 
@@ -409,9 +450,24 @@ impl Intent {
         (!kind.is(&EVENT)).then(|| Self::warning(kind, meta, panic_boundary::EVENT_REASON, message))
     }
 
-    fn event(kind: &'static Kind, meta: &Meta, severity: &'static str, reason: &'static str, message: String) -> Self {
-        let (regarding, api_version) = (Target::of(kind, &meta.namespace, &meta.name), kind.api_version().into());
-        Self::Event { regarding, kind: kind.kind, api_version, uid: meta.uid.clone(), severity, reason, message }
+    fn event(
+        kind: &'static Kind,
+        meta: &Meta,
+        severity: &'static str,
+        reason: &'static str,
+        message: String,
+    ) -> Self {
+        let (regarding, api_version) =
+            (Target::of(kind, &meta.namespace, &meta.name), kind.api_version().into());
+        Self::Event {
+            regarding,
+            kind: kind.kind,
+            api_version,
+            uid: meta.uid.clone(),
+            severity,
+            reason,
+            message,
+        }
     }
 }
 
@@ -466,7 +522,11 @@ mod tests {
         let mut plan = Plan::default();
         plan.patch(set(), 7, json!({"metadata": {"annotations": {"x": "1", "y": null}}}));
         plan.patch(set(), 8, json!({"spec": {"paused": true}}));
-        plan.patch(set(), 7, json!({"metadata": {"annotations": {"x": "2", "z": "3"}}, "spec": {"replicas": 3}}));
+        plan.patch(
+            set(),
+            7,
+            json!({"metadata": {"annotations": {"x": "2", "z": "3"}}, "spec": {"replicas": 3}}),
+        );
         let joined = json!({"metadata": {"annotations": {"x": "2", "y": null, "z": "3"}}, "spec": {"replicas": 3}});
         let patch = |at, patch| Intent::Patch { target: set(), at: Some(at), patch };
         assert_eq!(plan.intents, [patch(8, json!({"spec": {"paused": true}})), patch(7, joined)]);
@@ -487,7 +547,8 @@ mod tests {
 
     #[test]
     fn dropped_creation_drops_its_events() {
-        let set = |namespace| Target::of(&api_kinds::apps::replica_set::REPLICA_SET, namespace, "b");
+        let set =
+            |namespace| Target::of(&api_kinds::apps::replica_set::REPLICA_SET, namespace, "b");
         let create = |namespace| Intent::Create { target: set(namespace), object: json!({}) };
         let patch = || Intent::Patch { target: set("going"), at: None, patch: json!({}) };
         let event = |message: &str| Intent::Event {
@@ -499,8 +560,16 @@ mod tests {
             reason: "Told",
             message: message.to_owned(),
         };
-        let intents =
-            [event("1"), create("going"), event("2"), event("3"), patch(), event("4"), create("stays"), event("5")];
+        let intents = [
+            event("1"),
+            create("going"),
+            event("2"),
+            event("3"),
+            patch(),
+            event("4"),
+            create("stays"),
+            event("5"),
+        ];
         let mut plan = Plan { intents: intents.into(), ..Plan::default() };
         plan.drop_creations(|target| target.namespace == "going");
         assert_eq!(plan.intents, [event("1"), patch(), event("4"), create("stays"), event("5")]);

@@ -86,7 +86,10 @@ impl Now {
 
     /// The message with which a request of the last plan with this verb was refused.
     pub fn refused(&self, verb: &str) -> Option<&str> {
-        self.refusal.as_ref().filter(|refusal| refusal.verb == verb).map(|refusal| &*refusal.message)
+        self.refusal
+            .as_ref()
+            .filter(|refusal| refusal.verb == verb)
+            .map(|refusal| &*refusal.message)
     }
 
     /// The observation of a condition: the last one if that is equal, else a new one.

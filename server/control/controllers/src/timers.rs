@@ -61,8 +61,11 @@ impl Timers {
 
     /// Notes the keys that a change affects for the next update. The view includes the change.
     pub fn on_change(&mut self, view: &View, change: &Change) {
-        for (row, controller) in self.controllers.iter().enumerate().filter(|(_, controller)| controller.keeps_timers) {
-            let keys = contain(Part::Controller, || (controller.wakes)(view, change)).unwrap_or_default();
+        for (row, controller) in
+            self.controllers.iter().enumerate().filter(|(_, controller)| controller.keeps_timers)
+        {
+            let keys =
+                contain(Part::Controller, || (controller.wakes)(view, change)).unwrap_or_default();
             self.woken.extend(keys.into_iter().map(|key| (row, key)));
         }
     }
@@ -71,11 +74,21 @@ impl Timers {
     pub fn update(&mut self, view: &View, moment: Moment) {
         for item in std::mem::take(&mut self.woken) {
             let Now { last, memory, .. } = self.carried.remove(&item).unwrap_or_default();
-            let now = Now { wall_us: moment.wall_us, steady_us: moment.steady_us, last, memory, ..Now::default() };
+            let now = Now {
+                wall_us: moment.wall_us,
+                steady_us: moment.steady_us,
+                last,
+                memory,
+                ..Now::default()
+            };
             let reconcile = self.controllers[item.0].reconcile;
-            let plan = contain(Part::Controller, || reconcile(view, &item.1, &now)).unwrap_or_default();
+            let plan =
+                contain(Part::Controller, || reconcile(view, &item.1, &now)).unwrap_or_default();
             if plan.observation.is_some() || plan.memory.is_some() {
-                self.carried.insert(item, Now { last: plan.observation, memory: plan.memory, ..Now::default() });
+                self.carried.insert(
+                    item,
+                    Now { last: plan.observation, memory: plan.memory, ..Now::default() },
+                );
             }
         }
     }
@@ -83,7 +96,8 @@ impl Timers {
     /// Takes over the leader's ages of the conditions that this master observes too.
     pub fn backdate(&mut self, ages: Vec<TimerAge>, steady_us: i64) {
         for age in ages {
-            if let Some(row) = self.controllers.iter().position(|controller| controller.name == age.controller)
+            if let Some(row) =
+                self.controllers.iter().position(|controller| controller.name == age.controller)
                 && let Some(Now { last: Some(own), .. }) =
                     self.carried.get_mut(&(row, Key::new(age.namespace, age.name)))
                 && own.what == age.condition
@@ -94,7 +108,11 @@ impl Timers {
     }
 }
 
-pub(crate) fn ages(controllers: &[&Controller], carried: &Carried, steady_us: i64) -> Vec<TimerAge> {
+pub(crate) fn ages(
+    controllers: &[&Controller],
+    carried: &Carried,
+    steady_us: i64,
+) -> Vec<TimerAge> {
     let kept = carried.iter().filter(|((row, _), _)| controllers[*row].keeps_timers);
     kept.filter_map(|((row, key), now)| {
         let observation = now.last.as_ref()?;

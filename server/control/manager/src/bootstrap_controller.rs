@@ -62,9 +62,15 @@ async fn run(options: Options, executor: Arc<Executor>, mut wakes: watch::Receiv
         loop {
             let members = resolved_members(&options);
             let caller = Caller { trusted: true, ..executor.caller("trireme-manager") };
-            let kept =
-                contain_future(Part::Controller, Box::pin(bootstrap::keep(&options.api, &caller, &members))).await;
-            let Err(status) = kept.unwrap_or_else(|panic| Err(Status::internal(panic.to_string()))) else { break };
+            let kept = contain_future(
+                Part::Controller,
+                Box::pin(bootstrap::keep(&options.api, &caller, &members)),
+            )
+            .await;
+            let Err(status) = kept.unwrap_or_else(|panic| Err(Status::internal(panic.to_string())))
+            else {
+                break;
+            };
             tracing::debug!(error = status.message, "cannot restore the default objects yet");
             tokio::select! {
                 biased;

@@ -20,8 +20,11 @@ const CLAIM_GRACE: Duration = Duration::from_secs(60);
 pub(super) async fn release_orphaned_claims(options: Options, executor: Arc<Executor>) {
     let snapshot = options.store.snapshot();
     let expired = snapshot.cluster_metadata().record::<RevisionTimes>().unwrap_or_default().expired;
-    let is_old = |key: &String| snapshot.get(key.as_bytes()).is_some_and(|entry| entry.mod_revision <= expired);
-    let (old, mut young): (Vec<_>, Vec<_>) = bootstrap::orphaned_allocations(&snapshot).into_iter().partition(is_old);
+    let is_old = |key: &String| {
+        snapshot.get(key.as_bytes()).is_some_and(|entry| entry.mod_revision <= expired)
+    };
+    let (old, mut young): (Vec<_>, Vec<_>) =
+        bootstrap::orphaned_allocations(&snapshot).into_iter().partition(is_old);
     release(&options, &executor, snapshot, old).await;
     if young.is_empty() {
         return;
@@ -51,7 +54,9 @@ async fn release(options: &Options, executor: &Executor, snapshot: Snapshot, cla
         })
         .collect();
     tracing::info!(claims = commands.len(), "releasing claims without a Service");
-    if let Err(error) = options.store.propose(commands, options.runtime.now() + REQUEST_TIMEOUT).await {
+    if let Err(error) =
+        options.store.propose(commands, options.runtime.now() + REQUEST_TIMEOUT).await
+    {
         tracing::warn!(%error, "cannot release claims");
     }
 }

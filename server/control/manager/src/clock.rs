@@ -26,19 +26,28 @@ struct Stopwatch {
 
 impl Clock {
     pub(super) fn new(runtime: Arc<dyn Runtime>) -> Arc<Self> {
-        Arc::new(Self { steady: Mutex::new(Stopwatch { origin: runtime.now(), paused_at: None }), runtime })
+        Arc::new(Self {
+            steady: Mutex::new(Stopwatch { origin: runtime.now(), paused_at: None }),
+            runtime,
+        })
     }
 
     /// The current time by both clocks.
     pub(super) fn moment(&self) -> Moment {
         let steady = self.steady.lock();
-        let elapsed = steady.paused_at.unwrap_or_else(|| self.runtime.now()).duration_since(steady.origin);
-        Moment { wall_us: self.runtime.now_us(), steady_us: i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX) }
+        let elapsed =
+            steady.paused_at.unwrap_or_else(|| self.runtime.now()).duration_since(steady.origin);
+        Moment {
+            wall_us: self.runtime.now_us(),
+            steady_us: i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX),
+        }
     }
 
     /// Pauses and resumes the steady clock with the member's quorum.
     pub(super) async fn follow(&self, mut status: watch::Receiver<StoreStatus>) -> Infallible {
-        while !planted!(OutageCountsAgainstNodes) && status.wait_for(|status| !has_quorum(status)).await.is_ok() {
+        while !planted!(OutageCountsAgainstNodes)
+            && status.wait_for(|status| !has_quorum(status)).await.is_ok()
+        {
             let paused_at = *self.steady.lock().paused_at.insert(self.runtime.now());
             if status.wait_for(has_quorum).await.is_err() {
                 break;

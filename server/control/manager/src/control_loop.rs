@@ -40,8 +40,11 @@ pub(super) async fn prepare(
     let members = resolved_members(options);
     let caller = Caller { trusted: true, ..executor.caller("trireme-manager") };
     // After a panic the epoch goes on: the next one would meet the same object.
-    if let Ok(Err(status)) =
-        contain_future(Part::Controller, Box::pin(bootstrap::ensure(&options.api, &caller, &members))).await
+    if let Ok(Err(status)) = contain_future(
+        Part::Controller,
+        Box::pin(bootstrap::ensure(&options.api, &caller, &members)),
+    )
+    .await
     {
         tracing::warn!(error = status.message, "the objects of every cluster could not be created");
         return Err("bootstrap failed");
@@ -86,14 +89,18 @@ pub(super) async fn run(
                 namespace = plan.key.namespace,
                 object = plan.key.name,
             );
-            let execution = plan_execution::execute_plan(executor.clone(), plan, completions.clone());
+            let execution =
+                plan_execution::execute_plan(executor.clone(), plan, completions.clone());
             runtime.spawn(Box::pin(execution.instrument(span)));
         }
         let busy_us = runner.is_busy().then(|| executor.moment().steady_us);
-        let wake_us = [runner.next_timer_us(), scheduling.next_wake(), busy_us].into_iter().flatten().min();
+        let wake_us =
+            [runner.next_timer_us(), scheduling.next_wake(), busy_us].into_iter().flatten().min();
         let sleep = wake_us.map_or(SLEEP_MAX, |at| {
-            Duration::from_micros(u64::try_from(at.saturating_sub(executor.moment().steady_us)).unwrap_or(0))
-                .min(SLEEP_MAX)
+            Duration::from_micros(
+                u64::try_from(at.saturating_sub(executor.moment().steady_us)).unwrap_or(0),
+            )
+            .min(SLEEP_MAX)
         });
         tokio::select! {
             // Completions come before events: under a constant stream of events, plans would stay in flight for ever.

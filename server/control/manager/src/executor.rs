@@ -38,7 +38,8 @@ pub(super) struct Executor {
 
 impl Executor {
     pub(super) fn new(options: &Options, epoch: Epoch, clock: Arc<Clock>) -> Self {
-        let (api, runtime, metrics) = (options.api.clone(), options.runtime.clone(), options.metrics.clone());
+        let (api, runtime, metrics) =
+            (options.api.clone(), options.runtime.clone(), options.metrics.clone());
         let permits = ALL.iter().map(|_| Semaphore::new(REQUESTS_MAX)).collect();
         Self { api, store: options.store.clone(), runtime, metrics, epoch, permits, clock }
     }
@@ -51,8 +52,11 @@ impl Executor {
     /// The caller of a controller's requests, with the field manager that does the same work in Kubernetes.
     pub(super) fn controller_caller(&self, controller: &str) -> Caller {
         let manager = match controller {
-            "crd-naming-controller" | "crd-finalizer" | "system-namespaces-controller" => "kube-apiserver",
-            "clusterrole-aggregation-controller" | "api-priority-and-fairness-config-consumer-v1" => controller,
+            "crd-naming-controller" | "crd-finalizer" | "system-namespaces-controller" => {
+                "kube-apiserver"
+            }
+            "clusterrole-aggregation-controller"
+            | "api-priority-and-fairness-config-consumer-v1" => controller,
             _ => CONTROLLER_MANAGER,
         };
         Caller { manager: manager.to_owned(), ..self.caller(controller) }

@@ -76,7 +76,8 @@ async fn follow_and_lead(options: &Options, clock: &Arc<Clock>) {
         if let Some(epoch) = open_epoch(options).await {
             tracing::info!(epoch, "the manager's epoch began");
             options.metrics.epoch_begins(epoch);
-            let (reason, timers) = lead(options, Executor::new(options, epoch, clock.clone()), informer).await;
+            let (reason, timers) =
+                lead(options, Executor::new(options, epoch, clock.clone()), informer).await;
             tracing::info!(epoch, reason, "the manager's epoch ended");
             options.metrics.epoch_ends();
             informer = Informer::new(options, clock.clone(), Some(timers));
@@ -86,7 +87,11 @@ async fn follow_and_lead(options: &Options, clock: &Arc<Clock>) {
 }
 
 /// Runs one epoch. Returns why it ended, and the timers that go on.
-async fn lead(options: &Options, executor: Executor, mut informer: Informer) -> (&'static str, Timers) {
+async fn lead(
+    options: &Options,
+    executor: Executor,
+    mut informer: Informer,
+) -> (&'static str, Timers) {
     let mut status = options.store.status();
     let epoch = executor.epoch;
     let mut deposed = Box::pin(async {

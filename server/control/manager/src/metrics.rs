@@ -97,19 +97,67 @@ impl Default for Metrics {
 impl Metrics {
     /// Registers the metrics.
     pub fn register(&self, registry: &mut Registry) {
-        registry.register("trireme_manager_in_office", "Whether the manager runs here", self.in_office.clone());
-        registry.register("trireme_manager_terms", "Manager epochs started on this master", self.terms.clone());
-        registry.register("workqueue_depth", "Keys in a controller's queue, by state", self.queues.clone());
-        registry.register("workqueue_looks", "Keys that a controller has looked at", self.looked.clone());
-        registry.register("workqueue_adds", "Keys that went through a controller's queue", self.looked.clone());
-        registry.register("workqueue_retries", "Plans that failed and are tried again", self.retries.clone());
-        registry.register("trireme_manager_decide_seconds", "Finding the next plan", self.decide.clone());
-        registry.register("workqueue_work_duration_seconds", "Carrying out a plan", self.work.clone());
-        registry.register("scheduler_pending_pods", "Pods without a node, by queue", self.pods.clone());
-        registry.register("scheduler_schedule_attempts", "Scheduling attempts, by result", self.attempts.clone());
-        registry.register("scheduler_batch_duration_seconds", "Deciding on a batch of pods", self.schedule.clone());
+        registry.register(
+            "trireme_manager_in_office",
+            "Whether the manager runs here",
+            self.in_office.clone(),
+        );
+        registry.register(
+            "trireme_manager_terms",
+            "Manager epochs started on this master",
+            self.terms.clone(),
+        );
+        registry.register(
+            "workqueue_depth",
+            "Keys in a controller's queue, by state",
+            self.queues.clone(),
+        );
+        registry.register(
+            "workqueue_looks",
+            "Keys that a controller has looked at",
+            self.looked.clone(),
+        );
+        registry.register(
+            "workqueue_adds",
+            "Keys that went through a controller's queue",
+            self.looked.clone(),
+        );
+        registry.register(
+            "workqueue_retries",
+            "Plans that failed and are tried again",
+            self.retries.clone(),
+        );
+        registry.register(
+            "trireme_manager_decide_seconds",
+            "Finding the next plan",
+            self.decide.clone(),
+        );
+        registry.register(
+            "workqueue_work_duration_seconds",
+            "Carrying out a plan",
+            self.work.clone(),
+        );
+        registry.register(
+            "scheduler_pending_pods",
+            "Pods without a node, by queue",
+            self.pods.clone(),
+        );
+        registry.register(
+            "scheduler_schedule_attempts",
+            "Scheduling attempts, by result",
+            self.attempts.clone(),
+        );
+        registry.register(
+            "scheduler_batch_duration_seconds",
+            "Deciding on a batch of pods",
+            self.schedule.clone(),
+        );
         registry.register("scheduler_binding_duration_seconds", "Binding a pod", self.bind.clone());
-        registry.register("scheduler_preemption_victims", "Pods evicted for others", self.victims.clone());
+        registry.register(
+            "scheduler_preemption_victims",
+            "Pods evicted for others",
+            self.victims.clone(),
+        );
     }
 
     /// The status, at most half a second old.
@@ -160,7 +208,9 @@ impl Metrics {
         for depth in &controllers {
             let name = depth.name;
             let set = |state, count: usize| {
-                self.queues.get_or_create(&Queued { name, state }).set(i64::try_from(count).unwrap_or(i64::MAX));
+                self.queues
+                    .get_or_create(&Queued { name, state })
+                    .set(i64::try_from(count).unwrap_or(i64::MAX));
             };
             set("ready", depth.ready);
             set("in_flight", depth.in_flight);
@@ -176,7 +226,9 @@ impl Metrics {
             ("in_flight", scheduler.in_flight),
         ];
         for (queue, count) in states {
-            self.pods.get_or_create(&QueuedPods { queue }).set(i64::try_from(count).unwrap_or(i64::MAX));
+            self.pods
+                .get_or_create(&QueuedPods { queue })
+                .set(i64::try_from(count).unwrap_or(i64::MAX));
         }
         let mut status = self.status.lock();
         status.controllers = controllers;

@@ -39,7 +39,12 @@ const LOOKUPS_IN_FLIGHT: usize = 20;
 const TOKEN_KEY: &str = "token";
 
 fn address(target: Target) -> Address {
-    Address { group: target.group, plural: target.plural, namespace: target.namespace, name: target.name }
+    Address {
+        group: target.group,
+        plural: target.plural,
+        namespace: target.namespace,
+        name: target.name,
+    }
 }
 
 /// Groups each intent of a plan with the events after it, which report it. Events at the beginning are groups of their own.
@@ -62,9 +67,13 @@ fn is_creation(group: &[Intent]) -> bool {
 /// The permits of a group, by the size of its bodies and of the objects that it changes.
 fn permits(executor: &Executor, group: &[Intent]) -> u32 {
     let stored_bytes = |intent: &Intent| match intent {
-        Intent::Patch { target, .. } | Intent::PatchStatus { target, .. } | Intent::Delete { target, .. } => {
-            executor.store.snapshot().get(target.storage_key().as_bytes()).map_or(0, |entry| entry.value_len())
-        }
+        Intent::Patch { target, .. }
+        | Intent::PatchStatus { target, .. }
+        | Intent::Delete { target, .. } => executor
+            .store
+            .snapshot()
+            .get(target.storage_key().as_bytes())
+            .map_or(0, |entry| entry.value_len()),
         _ => 0,
     };
     let bytes: usize = group.iter().map(|intent| intent.body_bytes() + stored_bytes(intent)).sum();
@@ -74,9 +83,11 @@ fn permits(executor: &Executor, group: &[Intent]) -> u32 {
 /// The controller that sends a group in Kubernetes, where Endpoints and EndpointSlices have one each.
 fn writer<'a>(controller: &'a str, group: &[Intent]) -> &'a str {
     match group.first() {
-        Some(Intent::Create { target, .. } | Intent::Patch { target, .. } | Intent::Delete { target, .. })
-            if controller == "endpointslice-controller" && target.plural == ENDPOINTS.plural =>
-        {
+        Some(
+            Intent::Create { target, .. }
+            | Intent::Patch { target, .. }
+            | Intent::Delete { target, .. },
+        ) if controller == "endpointslice-controller" && target.plural == ENDPOINTS.plural => {
             "endpoint-controller"
         }
         _ => controller,
@@ -127,7 +138,11 @@ async fn send_contained(
     component: &str,
     group: Vec<Intent>,
 ) -> (bool, Result<Sent, Panic>) {
-    (is_creation(&group), contain_future(Part::Controller, Box::pin(send_group(executor, row, component, group))).await)
+    (
+        is_creation(&group),
+        contain_future(Part::Controller, Box::pin(send_group(executor, row, component, group)))
+            .await,
+    )
 }
 
 /// Sends the reads of a plan, and its probe of the store.
@@ -157,9 +172,15 @@ async fn read(executor: &Executor, controller: &str, reads: Vec<Intent>) -> Plan
                 continue;
             }
             _ => {
-                let outcome = executor.store.propose(vec![Command::EtcdTxn(Txn::default())], caller.deadline).await;
+                let outcome = executor
+                    .store
+                    .propose(vec![Command::EtcdTxn(Txn::default())], caller.deadline)
+                    .await;
                 result.failed |= outcome.is_err();
-                (STORE_PROBE.to_owned(), outcome.map(|_| Value::Null).map_err(|error| error.to_string()))
+                (
+                    STORE_PROBE.to_owned(),
+                    outcome.map(|_| Value::Null).map_err(|error| error.to_string()),
+                )
             }
         };
         result.answers.insert(path, answer);
@@ -167,14 +188,21 @@ async fn read(executor: &Executor, controller: &str, reads: Vec<Intent>) -> Plan
 
     for batch in owners.chunks(LOOKUPS_IN_FLIGHT) {
         let caller = &executor.controller_caller(controller);
-        result.answers.extend(join_all(batch.iter().map(|owner| get_owner(executor, caller, owner))).await);
+        result
+            .answers
+            .extend(join_all(batch.iter().map(|owner| get_owner(executor, caller, owner))).await);
     }
     result
 }
 
-async fn get_owner(executor: &Executor, caller: &Caller, owner: &OwnerAddress) -> (String, Result<Value, String>) {
+async fn get_owner(
+    executor: &Executor,
+    caller: &Caller,
+    owner: &OwnerAddress,
+) -> (String, Result<Value, String>) {
     let OwnerAddress { api_version, kind, namespace, name, .. } = owner;
-    let answer = executor.api.get_aggregated_owner(caller, api_version, kind, namespace, name).await;
+    let answer =
+        executor.api.get_aggregated_owner(caller, api_version, kind, namespace, name).await;
     (owner.answer_key(), answer.map(Option::unwrap_or_default).map_err(|status| status.message))
 }
 
@@ -189,13 +217,17 @@ pub(super) async fn execute_plan(
     let is_read = |intent: &Intent| {
         matches!(
             intent,
-            Intent::Get { .. } | Intent::ListAggregated { .. } | Intent::GetAggregatedOwner(_) | Intent::ProbeStore
+            Intent::Get { .. }
+                | Intent::ListAggregated { .. }
+                | Intent::GetAggregatedOwner(_)
+                | Intent::ProbeStore
         )
     };
     let (reads, writes) = pending.plan.intents.into_iter().partition(is_read);
-    let mut result = contain_future(Part::Controller, read(&executor, name, reads))
-        .await
-        .unwrap_or_else(|panic| PlanResult { failed: true, panic: Some(panic), ..PlanResult::default() });
+    let mut result =
+        contain_future(Part::Controller, read(&executor, name, reads)).await.unwrap_or_else(
+            |panic| PlanResult { failed: true, panic: Some(panic), ..PlanResult::default() },
+        );
     let (mut groups, mut calls) = (VecDeque::from(group_events(writes)), FuturesUnordered::new());
     let (mut ended, mut is_obsolete) = (None, false);
     // How many more creations may be sent.
@@ -211,7 +243,9 @@ pub(super) async fn execute_plan(
         let Some((was_creation, sent)) = calls.next().await else { break };
         if was_creation {
             let is_refused = |sent: &Sent| {
-                sent.error.as_ref().is_some_and(|(_, status)| ErrorClass::of(status) == ErrorClass::Unexpected)
+                sent.error
+                    .as_ref()
+                    .is_some_and(|(_, status)| ErrorClass::of(status) == ErrorClass::Unexpected)
             };
             if sent.as_ref().map_or(true, is_refused) {
                 groups.retain(|group| !is_creation(group));
@@ -272,19 +306,29 @@ impl ErrorClass {
     }
 }
 
-async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Intent) -> Result<u64, Status> {
+async fn send(
+    executor: &Executor,
+    caller: &Caller,
+    component: &str,
+    intent: Intent,
+) -> Result<u64, Status> {
     let api = &executor.api;
     match intent {
-        Intent::Create { target, object } => api.call(caller, &address(target), Verb::Create(object)).await,
+        Intent::Create { target, object } => {
+            api.call(caller, &address(target), Verb::Create(object)).await
+        }
         Intent::Update { target, at, mut object } => {
-            PartialObjectMetadata::of_mut(&mut object).metadata_mut().set_resource_version(at.to_string());
+            PartialObjectMetadata::of_mut(&mut object)
+                .metadata_mut()
+                .set_resource_version(at.to_string());
             api.call(caller, &address(target), Verb::Update(object)).await
         }
         Intent::Patch { target, at, patch } => {
             api.call(caller, &address(target), Verb::Merge { subresource: "", patch, at }).await
         }
         Intent::PatchStatus { target, at, patch } => {
-            api.call(caller, &address(target), Verb::Merge { subresource: "status", patch, at }).await
+            api.call(caller, &address(target), Verb::Merge { subresource: "status", patch, at })
+                .await
         }
         Intent::PatchSubresource { target, subresource, at, patch } => {
             api.call(caller, &address(target), Verb::Merge { subresource, patch, at }).await
@@ -293,12 +337,22 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
             api.authorize_creation(caller, &user, &address(target), subresources).await.map(|()| 0)
         }
         Intent::IssueCertificate { target, at, request, validity_s } => {
-            let certificate = executor.runtime.sign(&request, validity_s).map_err(Status::internal)?;
+            let certificate =
+                executor.runtime.sign(&request, validity_s).map_err(Status::internal)?;
             let patch = typed!(CertificateSigningRequest { status: { certificate } }).into_json();
-            api.call(caller, &address(target), Verb::Merge { subresource: "status", patch, at: Some(at) }).await
+            api.call(
+                caller,
+                &address(target),
+                Verb::Merge { subresource: "status", patch, at: Some(at) },
+            )
+            .await
         }
-        Intent::DeleteAggregated { path, options } => api.delete_aggregated(caller, &path, &options).await.map(|()| 0),
-        Intent::PatchAggregated { path, patch } => api.patch_aggregated(caller, &path, &patch).await.map(|()| 0),
+        Intent::DeleteAggregated { path, options } => {
+            api.delete_aggregated(caller, &path, &options).await.map(|()| 0)
+        }
+        Intent::PatchAggregated { path, patch } => {
+            api.patch_aggregated(caller, &path, &patch).await.map(|()| 0)
+        }
         Intent::InOrder(_)
         | Intent::Get { .. }
         | Intent::ListAggregated { .. }
@@ -307,7 +361,8 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
         Intent::IssueToken { target, at, mut patch, account, uid } => {
             let token = api.token_for_secret(&target.namespace, &target.name, &account, &uid);
             Secret::of_mut(&mut patch).data_mut().insert(TOKEN_KEY, token);
-            api.call(caller, &address(target), Verb::Merge { subresource: "", patch, at: Some(at) }).await
+            api.call(caller, &address(target), Verb::Merge { subresource: "", patch, at: Some(at) })
+                .await
         }
         Intent::Delete { target, deletion } => {
             let verb = Verb::Delete {
@@ -321,7 +376,9 @@ async fn send(executor: &Executor, caller: &Caller, component: &str, intent: Int
         Intent::Finalize { target, finalizers } => {
             api.call(caller, &address(target), Verb::Finalize(api_json::json!(finalizers))).await
         }
-        Intent::Bind { target, uid, node, .. } => api.call(caller, &address(target), Verb::Bind { uid, node }).await,
+        Intent::Bind { target, uid, node, .. } => {
+            api.call(caller, &address(target), Verb::Bind { uid, node }).await
+        }
         Intent::Event { regarding, kind, api_version, uid, severity, reason, message } => {
             let report = EventReport {
                 kind: kind.to_owned(),

@@ -28,8 +28,13 @@ impl SchedulerOptions {
     pub fn new(document: &Value) -> Result<Self, String> {
         let config = Config::parse(document)?;
         let numbered = config.extenders.iter().enumerate();
-        let endpoints = numbered.map(|(at, one)| endpoints(one).map_err(|error| format!("extenders[{at}]: {error}")));
-        Ok(Self { endpoints: endpoints.collect::<Result<_, _>>()?, config: Arc::new(config), is_off: false })
+        let endpoints = numbered
+            .map(|(at, one)| endpoints(one).map_err(|error| format!("extenders[{at}]: {error}")));
+        Ok(Self {
+            endpoints: endpoints.collect::<Result<_, _>>()?,
+            config: Arc::new(config),
+            is_off: false,
+        })
     }
 
     /// No scheduler: another program binds pods, or none does.
@@ -49,14 +54,16 @@ fn endpoints(extender: &Extender) -> Result<BTreeMap<String, Endpoint>, String> 
         None if tls.insecure || extender.enable_https => Trust::Unverified,
         None => Trust::System,
     };
-    let certificate = match (pem(&tls.cert_data, &tls.cert_file)?, pem(&tls.key_data, &tls.key_file)?) {
-        (Some(chain), Some(key)) => ClientCertificate::Pem { chain, key },
-        (None, None) => ClientCertificate::None,
-        _ => return Err("tlsConfig: a certificate and its key must both be given".to_owned()),
-    };
+    let certificate =
+        match (pem(&tls.cert_data, &tls.cert_file)?, pem(&tls.key_data, &tls.key_file)?) {
+            (Some(chain), Some(key)) => ClientCertificate::Pem { chain, key },
+            (None, None) => ClientCertificate::None,
+            _ => return Err("tlsConfig: a certificate and its key must both be given".to_owned()),
+        };
     let endpoint = |verb: &String| {
         let url = format!("{}/{verb}", extender.url_prefix.trim_end_matches('/'));
-        let mut endpoint = Endpoint::from_url(&url).map_err(|error| format!("urlPrefix: {error}"))?;
+        let mut endpoint =
+            Endpoint::from_url(&url).map_err(|error| format!("urlPrefix: {error}"))?;
         if !tls.server_name.is_empty() {
             endpoint = endpoint.with_server_name(&tls.server_name);
         }

@@ -14,7 +14,9 @@ pub(super) fn identity(controller: &str) -> Identity {
         | "system-namespaces-controller"
         | "trireme-manager" => return Identity::api_server(),
         "default-scheduler" => return Identity::built_in("system:kube-scheduler"),
-        "serviceaccount-token-controller" => return Identity::built_in("system:kube-controller-manager"),
+        "serviceaccount-token-controller" => {
+            return Identity::built_in("system:kube-controller-manager");
+        }
         "attachdetach-status-controller" => "attachdetach-controller",
         "certificatesigningrequest-approving-controller"
         | "certificatesigningrequest-cleaner-controller"
@@ -24,15 +26,20 @@ pub(super) fn identity(controller: &str) -> Identity {
         "stale-pod-disruption-controller" => "disruption-controller",
         "ephemeral_volume" => "ephemeral-volume-controller",
         "volume_expand" => "expand-controller",
-        "aggregated-garbage-collector" | "garbage-collector-controller" => "generic-garbage-collector",
+        "aggregated-garbage-collector" | "garbage-collector-controller" => {
+            "generic-garbage-collector"
+        }
         "job-orphan-pod-controller" => "job-controller",
         "kube-apiserver-serving-clustertrustbundle-publisher-controller" => {
             "kube-apiserver-serving-clustertrustbundle-publisher"
         }
-        "cidrAllocator" | "node-lifecycle-controller" | "node-zones-controller" | "taint-eviction-controller" => {
-            "node-controller"
+        "cidrAllocator"
+        | "node-lifecycle-controller"
+        | "node-zones-controller"
+        | "taint-eviction-controller" => "node-controller",
+        "persistentvolume-controller" | "persistentvolume-phase-controller" => {
+            "persistent-volume-binder"
         }
-        "persistentvolume-controller" | "persistentvolume-phase-controller" => "persistent-volume-binder",
         "terminated-pod-garbage-collector" => "pod-garbage-collector",
         "podcertificaterequest-cleaner-controller" => "podcertificaterequestcleaner",
         "resource_claim" | "resourceclaim-release-controller" => "resource-claim-controller",

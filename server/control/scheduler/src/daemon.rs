@@ -43,7 +43,11 @@ impl Daemon {
             Fit::Unfit
         } else if pod.tolerates_node(node) {
             Fit::Wanted
-        } else if node.taints.iter().all(|taint| taint.effect != NoExecute.as_str() || pod.tolerates(taint)) {
+        } else if node
+            .taints
+            .iter()
+            .all(|taint| taint.effect != NoExecute.as_str() || pod.tolerates(taint))
+        {
             Fit::Kept
         } else {
             Fit::Unfit
@@ -66,7 +70,8 @@ fn with_defaults(spec: &PodSpec) -> Vec<Toleration> {
         ("pid-pressure", NoSchedule),
         ("unschedulable", NoSchedule),
     ];
-    let of_host_network = (spec.host_network() == Some(true)).then_some(("network-unavailable", NoSchedule));
+    let of_host_network =
+        (spec.host_network() == Some(true)).then_some(("network-unavailable", NoSchedule));
     for (name, effect) in defaults.into_iter().chain(of_host_network) {
         let (key, operator) = (format!("node.kubernetes.io/{name}"), TolerationOperator::Exists);
         let toleration = typed!(Toleration { key, operator, effect });
@@ -96,8 +101,13 @@ mod tests {
     fn a_daemon_runs_wherever_it_is_tolerated() {
         let check = |template: Value, taints: &[(&str, &str)], expected: Fit| {
             let daemon = Daemon::of(&json!({"spec": {"template": {"spec": template}}})).unwrap();
-            let taints: Vec<Value> = taints.iter().map(|(key, effect)| json!({"key": key, "effect": effect})).collect();
-            assert_eq!(daemon.fit(&node(&json!({"taints": taints}))), expected, "{template} {taints:?}");
+            let taints: Vec<Value> =
+                taints.iter().map(|(key, effect)| json!({"key": key, "effect": effect})).collect();
+            assert_eq!(
+                daemon.fit(&node(&json!({"taints": taints}))),
+                expected,
+                "{template} {taints:?}"
+            );
         };
         check(json!({}), &[], Fit::Wanted);
         check(json!({"nodeSelector": {"disk": "ssd"}}), &[], Fit::Wanted);
@@ -106,12 +116,20 @@ mod tests {
         check(json!({}), &[("a", "NoSchedule")], Fit::Kept);
         check(json!({}), &[("a", "NoExecute")], Fit::Unfit);
         check(json!({}), &[("a", "PreferNoSchedule")], Fit::Wanted);
-        check(json!({"tolerations": [{"key": "a", "operator": "Exists"}]}), &[("a", "NoExecute")], Fit::Wanted);
+        check(
+            json!({"tolerations": [{"key": "a", "operator": "Exists"}]}),
+            &[("a", "NoExecute")],
+            Fit::Wanted,
+        );
         // What a node is troubled by is no reason to leave it.
         check(json!({}), &[("node.kubernetes.io/unschedulable", "NoSchedule")], Fit::Wanted);
         check(json!({}), &[("node.kubernetes.io/unreachable", "NoExecute")], Fit::Wanted);
         check(json!({}), &[("node.kubernetes.io/network-unavailable", "NoSchedule")], Fit::Kept);
-        check(json!({"hostNetwork": true}), &[("node.kubernetes.io/network-unavailable", "NoSchedule")], Fit::Wanted);
+        check(
+            json!({"hostNetwork": true}),
+            &[("node.kubernetes.io/network-unavailable", "NoSchedule")],
+            Fit::Wanted,
+        );
     }
 
     #[test]
@@ -119,7 +137,10 @@ mod tests {
         let short = json!({"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 5});
         let all = tolerations(&json!({"tolerations": [short]}));
         let found: Vec<&Value> = all.iter().filter(|one| one["key"] == short["key"]).collect();
-        assert_eq!(found, [&json!({"key": short["key"], "operator": "Exists", "effect": "NoExecute"})]);
+        assert_eq!(
+            found,
+            [&json!({"key": short["key"], "operator": "Exists", "effect": "NoExecute"})]
+        );
         assert_eq!(all.len(), 6);
     }
 }

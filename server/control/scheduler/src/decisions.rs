@@ -53,7 +53,14 @@ pub struct Failure {
 
 impl Failure {
     pub(crate) fn new(pod: &Arc<Pod>, message: String) -> Self {
-        Self { pod: pod.clone(), is_error: false, message, nominated: None, victims: Vec::new(), releases: Vec::new() }
+        Self {
+            pod: pod.clone(),
+            is_error: false,
+            message,
+            nominated: None,
+            victims: Vec::new(),
+            releases: Vec::new(),
+        }
     }
 }
 

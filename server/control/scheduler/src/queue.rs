@@ -150,12 +150,15 @@ impl Queue {
         let turn = self.turn;
         self.transition(&pod.key, |queued| {
             queued.turn = turn;
-            let pause_s = first_s.saturating_mul(2_i64.saturating_pow(queued.failures)).min(longest_s);
+            let pause_s =
+                first_s.saturating_mul(2_i64.saturating_pow(queued.failures)).min(longest_s);
             let until_us = now_us.saturating_add(pause_s.saturating_mul(SECOND_US));
             queued.retry_at_us = if queued.failures < PROMPT_RETRIES { now_us } else { until_us };
             queued.failures = queued.failures.saturating_add(1);
             match rejecting {
-                Some(rejecting) => State::Unschedulable { until_us: now_us + UNSCHEDULABLE_LIMIT_US, rejecting },
+                Some(rejecting) => {
+                    State::Unschedulable { until_us: now_us + UNSCHEDULABLE_LIMIT_US, rejecting }
+                }
                 None => State::Backoff { until_us },
             }
         });
@@ -181,14 +184,20 @@ impl Queue {
 
     /// Activates the pods whose time has come.
     pub fn advance(&mut self, now_us: i64) {
-        while let Some((_, key)) = self.timers.first().filter(|(until_us, _)| *until_us <= now_us).cloned() {
+        while let Some((_, key)) =
+            self.timers.first().filter(|(until_us, _)| *until_us <= now_us).cloned()
+        {
             self.transition(&key, |_| State::Active);
         }
     }
 
     /// When a pod will be active; 0 when one is.
     pub fn next_wake(&self) -> Option<i64> {
-        if self.active.is_empty() { self.timers.first().map(|(until_us, _)| *until_us) } else { Some(0) }
+        if self.active.is_empty() {
+            self.timers.first().map(|(until_us, _)| *until_us)
+        } else {
+            Some(0)
+        }
     }
 
     fn transition(&mut self, key: &PodKey, next: impl FnOnce(&mut QueuedPod) -> State) {
@@ -214,7 +223,11 @@ impl Queue {
         let depth = match state {
             State::InFlight => &mut self.depths.in_flight,
             State::Active => {
-                set(&mut self.active, (plugins::priority_sort::queue_key(pod, turn), key()), is_present);
+                set(
+                    &mut self.active,
+                    (plugins::priority_sort::queue_key(pod, turn), key()),
+                    is_present,
+                );
                 &mut self.depths.active
             }
             State::Backoff { until_us } => {

@@ -71,7 +71,9 @@ impl Archive {
     }
 
     /// All segments at a target, by timeline.
-    pub(crate) async fn all_segments(target: &BackupTarget) -> Result<BTreeMap<String, Vec<StoredSegment>>> {
+    pub(crate) async fn all_segments(
+        target: &BackupTarget,
+    ) -> Result<BTreeMap<String, Vec<StoredSegment>>> {
         let objects = target.below(SEGMENTS).objects("", "").await?;
         let mut by_timeline = BTreeMap::<_, Vec<_>>::new();
         for (timeline, segment) in objects.iter().filter_map(StoredSegment::parse) {

@@ -44,17 +44,27 @@ pub(crate) async fn download<T: Send + 'static>(
     parse: impl FnOnce(&mut dyn Read) -> Result<T, raft_backup::Error> + Send + 'static,
 ) -> Result<T> {
     let chunks = target.get(name).await?;
-    tokio::task::spawn_blocking(move || parse(&mut ChunkReader::new(chunks))).await?.with_context(|| name.to_owned())
+    tokio::task::spawn_blocking(move || parse(&mut ChunkReader::new(chunks)))
+        .await?
+        .with_context(|| name.to_owned())
 }
 
 /// Checks that a file is a whole backup as of `revision`.
-pub(crate) async fn check(target: &BackupTarget, name: &str, revision: u64) -> Result<BackupSummary> {
+pub(crate) async fn check(
+    target: &BackupTarget,
+    name: &str,
+    revision: u64,
+) -> Result<BackupSummary> {
     let parse = |file: &mut dyn Read| {
         let reader = Reader::new(file)?;
         Ok((reader.header().revision, reader.check()?))
     };
     let (found, summary) = download(target, name, parse).await?;
-    if found == revision { Ok(summary) } else { Err(damaged(anyhow!("{name} is at revision {found}"))) }
+    if found == revision {
+        Ok(summary)
+    } else {
+        Err(damaged(anyhow!("{name} is at revision {found}")))
+    }
 }
 
 /// Writes a small file, and reads it back.

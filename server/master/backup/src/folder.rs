@@ -33,7 +33,9 @@ pub(super) struct DiskSize {
     pub(super) free_bytes: u64,
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
     tokio::task::spawn_blocking(work).await.context("the file operation did not finish")?
 }
 
@@ -51,16 +53,23 @@ impl Folder {
         let disk = blocking(move || Ok(rustix::fs::statvfs(path)?)).await.ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
         // Some network file systems report no size.
-        (disk.f_blocks > 0).then(|| DiskSize { total_bytes: bytes(disk.f_blocks), free_bytes: bytes(disk.f_bavail) })
+        (disk.f_blocks > 0).then(|| DiskSize {
+            total_bytes: bytes(disk.f_blocks),
+            free_bytes: bytes(disk.f_bavail),
+        })
     }
 
     pub(super) async fn remove_abandoned(&self) -> Result<()> {
         let directory = self.path.clone();
         blocking(move || {
-            for path in fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()) {
+            for path in
+                fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+            {
                 let age = || fs::metadata(&path).ok()?.modified().ok()?.elapsed().ok();
-                if path.extension().is_some_and(|it| it == PARTIAL) && age() > Some(ABANDONED_AFTER) {
-                    fs::remove_file(&path).with_context(|| format!("removing {}", path.display()))?;
+                if path.extension().is_some_and(|it| it == PARTIAL) && age() > Some(ABANDONED_AFTER)
+                {
+                    fs::remove_file(&path)
+                        .with_context(|| format!("removing {}", path.display()))?;
                 }
             }
             Ok(())
@@ -98,13 +107,15 @@ impl Folder {
         let (folder, name) = (self.path.clone(), name.to_owned());
         let root = self.root.clone();
         blocking(move || {
-            create_directory(&root, &folder).with_context(|| format!("making {}", folder.display()))?;
+            create_directory(&root, &folder)
+                .with_context(|| format!("making {}", folder.display()))?;
             // Two masters may write the same name at once, with different bytes.
             let partial = folder.join(format!("{name}.{:08x}.{PARTIAL}", rand::random::<u32>()));
-            let written = write(&partial, fs::metadata(&root)?.mode() & 0o666, chunks).and_then(|()| {
-                fs::rename(&partial, folder.join(&name))?;
-                File::open(&folder)?.sync_all()
-            });
+            let written =
+                write(&partial, fs::metadata(&root)?.mode() & 0o666, chunks).and_then(|()| {
+                    fs::rename(&partial, folder.join(&name))?;
+                    File::open(&folder)?.sync_all()
+                });
             if written.is_err() {
                 // Half a backup restores nothing.
                 let _ = fs::remove_file(&partial);
@@ -132,7 +143,12 @@ impl Folder {
         blocking(move || {
             create_directory(&root, &directory)?;
             let mode = fs::metadata(&root)?.mode() & 0o666;
-            let mut file = OpenOptions::new().write(true).create(true).truncate(false).mode(mode).open(path)?;
+            let mut file = OpenOptions::new()
+                .write(true)
+                .create(true)
+                .truncate(false)
+                .mode(mode)
+                .open(path)?;
             Ok(file.write_all(content.as_bytes())?)
         })
         .await
@@ -140,7 +156,10 @@ impl Folder {
 
     pub(super) async fn get(&self, name: &str) -> Result<DownloadChunks> {
         let path = self.path.join(name);
-        let file = blocking(move || File::open(&path).with_context(|| format!("opening {}", path.display()))).await?;
+        let file = blocking(move || {
+            File::open(&path).with_context(|| format!("opening {}", path.display()))
+        })
+        .await?;
         let (send, receive) = mpsc::channel(CHUNKS_AHEAD);
         tokio::task::spawn_blocking(move || read(file, &send));
         Ok(receive)
@@ -158,7 +177,8 @@ impl Folder {
 
 /// A new root is private. Files and directories below it get its mode, because masters that share it may run as different users.
 fn create_directory(root: &Path, path: &Path) -> io::Result<()> {
-    let missing: Vec<&Path> = path.ancestors().take_while(|it| *it != root && !it.exists()).collect();
+    let missing: Vec<&Path> =
+        path.ancestors().take_while(|it| *it != root && !it.exists()).collect();
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)?;
     for created in missing {
         // Some network file systems have no modes.
@@ -170,7 +190,9 @@ fn create_directory(root: &Path, path: &Path) -> io::Result<()> {
 
 /// Writes and syncs a file, and drops it from the page cache, so that the check reads the disk.
 fn write(path: &Path, mode: u32, mut chunks: UploadChunks) -> io::Result<()> {
-    let mut file = PacedFile::new(OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(path)?);
+    let mut file = PacedFile::new(
+        OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(path)?,
+    );
     while let Some(chunk) = chunks.blocking_recv() {
         file.write_all(&chunk)?;
     }

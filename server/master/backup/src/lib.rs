@@ -89,7 +89,11 @@ pub struct Args {
 fn size_bytes(text: &str) -> Result<u64, &'static str> {
     let bytes = trireme_process::size_flag::bytes(text)?;
     // Less is a mistake, such as a missing unit.
-    if bytes == 0 || bytes >= 1 << 20 { Ok(bytes) } else { Err("expected a size of at least 1Mi, or 0") }
+    if bytes == 0 || bytes >= 1 << 20 {
+        Ok(bytes)
+    } else {
+        Err("expected a size of at least 1Mi, or 0")
+    }
 }
 
 impl Args {
@@ -99,7 +103,8 @@ impl Args {
     /// When the plan cannot work: no keys for the store, a passphrase that cannot be read.
     pub fn plan(&self, store_disk: StoreDisk) -> Result<Option<(BackupPlan, String)>> {
         let Some(location) = &self.backup_to else { return Ok(None) };
-        let passphrase = self.backup_passphrase_file.as_ref().map(|path| passphrase(path)).transpose()?;
+        let passphrase =
+            self.backup_passphrase_file.as_ref().map(|path| passphrase(path)).transpose()?;
         let plan = BackupPlan {
             target: BackupTarget::open(location, &self.s3).context("--backup-to")?,
             every: self.backup_every,

@@ -30,7 +30,9 @@ impl FromStr for Location {
             };
         };
         if scheme != "s3" {
-            return Err(format!("{scheme}:// is not supported for backups: use a directory, or s3://bucket/prefix"));
+            return Err(format!(
+                "{scheme}:// is not supported for backups: use a directory, or s3://bucket/prefix"
+            ));
         }
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         if bucket.is_empty() {
@@ -56,9 +58,12 @@ impl fmt::Display for Location {
 /// # Errors
 /// When it names no object of a bucket.
 pub fn object(text: &str) -> Result<(Location, String), String> {
-    let named = text.rsplit_once('/').filter(|(place, name)| place.len() > "s3://".len() && !name.is_empty());
-    let (place, name) =
-        named.ok_or_else(|| format!("{text} does not name a backup: expected s3://bucket/prefix/name"))?;
+    let named = text
+        .rsplit_once('/')
+        .filter(|(place, name)| place.len() > "s3://".len() && !name.is_empty());
+    let (place, name) = named.ok_or_else(|| {
+        format!("{text} does not name a backup: expected s3://bucket/prefix/name")
+    })?;
     Ok((place.parse()?, name.to_owned()))
 }
 
@@ -74,7 +79,11 @@ mod tests {
     #[test]
     fn places_are_folders_or_buckets() {
         let check = |text: &str, expected: Option<&str>| {
-            assert_eq!(text.parse::<Location>().ok().map(|place| place.to_string()).as_deref(), expected, "{text}");
+            assert_eq!(
+                text.parse::<Location>().ok().map(|place| place.to_string()).as_deref(),
+                expected,
+                "{text}"
+            );
         };
         check("/var/backups", Some("/var/backups"));
         check("s3://bucket", Some("s3://bucket/"));

@@ -55,7 +55,8 @@ impl BackupName {
             return None;
         }
         let date = format!("{}-{}-{}", &at[..4], &at[4..6], &at[6..8]);
-        let taken_us = time::parse(&format!("{date}T{}:{}:{}Z", &at[9..11], &at[11..13], &at[13..15]))?;
+        let taken_us =
+            time::parse(&format!("{date}T{}:{}:{}Z", &at[9..11], &at[11..13], &at[13..15]))?;
         let taken_s = u64::try_from(taken_us).ok()? / 1_000_000;
         Some(Self { cluster: cluster.to_owned(), taken_s, revision: revision.parse().ok()? })
     }
@@ -94,9 +95,13 @@ mod tests {
 
     #[test]
     fn other_names_are_no_scheduled_backups() {
-        for text in
-            ["today.backup", "a-20261127T235321Z-42", "a-20261127T2353211-4.backup", "a-é20261127T23532-1.backup", ""]
-        {
+        for text in [
+            "today.backup",
+            "a-20261127T235321Z-42",
+            "a-20261127T2353211-4.backup",
+            "a-é20261127T23532-1.backup",
+            "",
+        ] {
             assert_eq!(BackupName::parse(text), None, "{text}");
         }
     }

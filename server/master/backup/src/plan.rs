@@ -56,7 +56,10 @@ pub(crate) struct BackupContext {
 
 impl BackupContext {
     pub(crate) async fn read_latest(&self) -> Result<Snapshot> {
-        self.store.read(ReadLevel::Linearizable, Instant::now() + STORE_LIMIT).await.context("reading the latest state")
+        self.store
+            .read(ReadLevel::Linearizable, Instant::now() + STORE_LIMIT)
+            .await
+            .context("reading the latest state")
     }
 
     /// Returns the name of the cluster's timeline, after the target has its lineage. The first leader draws it.
@@ -64,7 +67,8 @@ impl BackupContext {
         let _drawing = self.drawing.lock().await;
         let deadline = Instant::now() + STORE_LIMIT;
         let lineage = loop {
-            let lineage = self.read_latest().await?.cluster_metadata().lineage(&self.source.cluster);
+            let lineage =
+                self.read_latest().await?.cluster_metadata().lineage(&self.source.cluster);
             // Masters that draw at once would each begin a timeline. But a leader without backups never draws one.
             let awaits_leader = self.timeline().is_none() && !self.store.status().borrow().leads;
             if (lineage.is_some() && !awaits_leader) || Instant::now() > deadline {
@@ -87,7 +91,9 @@ impl BackupContext {
     }
 
     async fn draw_timeline(&self) -> Result<()> {
-        self.store.propose(vec![BackupTimeline(rand::random()).command()], Instant::now() + STORE_LIMIT).await?;
+        self.store
+            .propose(vec![BackupTimeline(rand::random()).command()], Instant::now() + STORE_LIMIT)
+            .await?;
         Ok(())
     }
 
@@ -103,7 +109,10 @@ impl BackupContext {
                 self.draw_timeline().await?;
             }
         }
-        ensure!(is_current(), "the cluster was rolled back behind its backups {timeline}, and begins a new timeline");
+        ensure!(
+            is_current(),
+            "the cluster was rolled back behind its backups {timeline}, and begins a new timeline"
+        );
         Ok(())
     }
 

@@ -10,16 +10,23 @@ use crate::plan::BackupContext;
 use crate::target_error::TargetErrorKind;
 
 /// Prunes without a new backup, for a target that may have no room for one.
-pub(crate) async fn verify_and_prune(context: &BackupContext, timeline: &str, needed_bytes: u64) -> Result<()> {
+pub(crate) async fn verify_and_prune(
+    context: &BackupContext,
+    timeline: &str,
+    needed_bytes: u64,
+) -> Result<()> {
     let plan = &context.plan;
     let mut all = context.list(timeline).await?.scheduled();
-    if needed_bytes == 0 && plan.retention.expired(&all, plan.clock.expiry_s(), u64::MAX).is_empty() {
+    if needed_bytes == 0 && plan.retention.expired(&all, plan.clock.expiry_s(), u64::MAX).is_empty()
+    {
         return Ok(());
     }
     while let [_, .., newest] = &all[..] {
         match check::check(&plan.target, &newest.name, newest.revision).await {
             Ok(_) => break,
-            Err(error) if TargetErrorKind::of(&error) == TargetErrorKind::Unavailable => return Err(error),
+            Err(error) if TargetErrorKind::of(&error) == TargetErrorKind::Unavailable => {
+                return Err(error);
+            }
             Err(_) if planted!(DamagedBackupTrusted) => break,
             Err(_) => all.pop(),
         };
@@ -33,18 +40,29 @@ pub(crate) async fn verify_and_prune(context: &BackupContext, timeline: &str, ne
 }
 
 /// Removes expired backups from the target and from `all`, whose last one is verified. A target may forbid that: backups go on.
-pub(crate) async fn prune(context: &BackupContext, timeline: &str, all: &mut Vec<StoredBackup>, needed_bytes: u64) {
+pub(crate) async fn prune(
+    context: &BackupContext,
+    timeline: &str,
+    all: &mut Vec<StoredBackup>,
+    needed_bytes: u64,
+) {
     let plan = &context.plan;
     let used_bytes = all.iter().map(|backup| backup.bytes).sum();
     let bytes_max = context.space().await.for_scheduled(used_bytes).saturating_sub(needed_bytes);
     if used_bytes > bytes_max {
-        tracing::warn!(used_bytes, bytes_max, "the disk has room for fewer backups than --backup-keep");
+        tracing::warn!(
+            used_bytes,
+            bytes_max,
+            "the disk has room for fewer backups than --backup-keep"
+        );
     }
     let removing = async {
         for backup in plan.retention.expired(all, plan.clock.expiry_s(), bytes_max) {
             plan.target.remove(&backup.name).await?;
             all.retain(|kept| *kept != backup);
-            Label::of_scheduled(timeline, backup.taken_s, backup.revision).remove(&plan.target).await?;
+            Label::of_scheduled(timeline, backup.taken_s, backup.revision)
+                .remove(&plan.target)
+                .await?;
         }
         anyhow::Ok(())
     };

@@ -42,7 +42,10 @@ impl ClusterFiles {
     /// Reads the text files that this process may read. Blocks.
     pub fn read(tls_dir: &Path) -> Self {
         let parent = tls_dir.parent().filter(|parent| parent.join(INSTALLATION).exists());
-        Self { tls: read_directory(tls_dir), settings: parent.map(read_directory).unwrap_or_default() }
+        Self {
+            tls: read_directory(tls_dir),
+            settings: parent.map(read_directory).unwrap_or_default(),
+        }
     }
 
     /// Keeps only what belongs into the recovery key.
@@ -61,7 +64,8 @@ impl ClusterFiles {
     /// Parses the JSON form; `None` when it is something else, or a name leads out of its directory.
     pub fn parse(json: &[u8]) -> Option<Self> {
         let files: Self = api_json::from_slice(json).ok()?;
-        let is_plain = |name: &String| Path::new(name).file_name().is_some_and(|plain| plain == name.as_str());
+        let is_plain =
+            |name: &String| Path::new(name).file_name().is_some_and(|plain| plain == name.as_str());
         files.tls.keys().chain(files.settings.keys()).all(is_plain).then_some(files)
     }
 
@@ -70,7 +74,9 @@ impl ClusterFiles {
     /// They hold the whole keyring, so the newest key encrypts them, even before it is promoted. An older one would reveal it.
     pub(crate) fn encrypt(&self, keyring: &Keyring) -> Bytes {
         let json = api_json::to_vec(self).expect("maps of strings are JSON");
-        let Payload::Sealed { key_id, nonce, ciphertext, .. } = keyring.seal_with_newest(PURPOSE, &json) else {
+        let Payload::Sealed { key_id, nonce, ciphertext, .. } =
+            keyring.seal_with_newest(PURPOSE, &json)
+        else {
             unreachable!("a keyring always encrypts")
         };
         [&key_id.to_le_bytes()[..], &nonce, &ciphertext].concat().into()
@@ -89,7 +95,9 @@ fn read_directory(directory: &Path) -> Files {
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let Ok(name) = entry.file_name().into_string() else { continue };
         let (stem, extension) = name.rsplit_once('.').unwrap_or((&name, ""));
-        let is_own = name.starts_with('.') || OWN_STEMS.contains(&stem) || ["members", "partial"].contains(&extension);
+        let is_own = name.starts_with('.')
+            || OWN_STEMS.contains(&stem)
+            || ["members", "partial"].contains(&extension);
         if !is_own
             && let Ok(metadata) = std::fs::metadata(entry.path())
             && metadata.is_file()
@@ -118,13 +126,18 @@ mod tests {
     #[test]
     fn files_decrypt_only_with_their_key_and_plain_names() {
         let keyring = Keyring::generate().unwrap();
-        let named =
-            |name: &str| ClusterFiles { tls: [(name.to_owned(), "text".to_owned())].into(), ..Default::default() };
+        let named = |name: &str| ClusterFiles {
+            tls: [(name.to_owned(), "text".to_owned())].into(),
+            ..Default::default()
+        };
         let encrypted = named("ca.key").encrypt(&keyring);
         assert!(ClusterFiles::decrypt(&encrypted, &keyring) == Some(named("ca.key")));
         assert!(ClusterFiles::decrypt(&encrypted, &Keyring::generate().unwrap()).is_none());
         for name in ["../ca.key", "/ca.key", "..", ""] {
-            assert!(ClusterFiles::decrypt(&named(name).encrypt(&keyring), &keyring).is_none(), "{name}");
+            assert!(
+                ClusterFiles::decrypt(&named(name).encrypt(&keyring), &keyring).is_none(),
+                "{name}"
+            );
         }
     }
 }

@@ -16,12 +16,18 @@ pub struct Retention {
 impl Retention {
     /// The backups that expire at `now_s`, seconds since 1970, or exceed `bytes_max`. `all` are those of one timeline, in the
     /// catalog's order. The last one never expires.
-    pub(crate) fn expired(&self, all: &[StoredBackup], now_s: u64, bytes_max: u64) -> Vec<StoredBackup> {
+    pub(crate) fn expired(
+        &self,
+        all: &[StoredBackup],
+        now_s: u64,
+        bytes_max: u64,
+    ) -> Vec<StoredBackup> {
         let mut expired = Vec::new();
         let mut bytes = 0;
         for (rank, backup) in all.iter().rev().enumerate() {
             bytes += backup.bytes;
-            let is_old = self.age.is_some_and(|age| backup.taken_s.saturating_add(age.as_secs()) < now_s);
+            let is_old =
+                self.age.is_some_and(|age| backup.taken_s.saturating_add(age.as_secs()) < now_s);
             if rank > 0 && (rank >= self.count || is_old || bytes > bytes_max) {
                 expired.push(backup.clone());
             }
@@ -38,13 +44,20 @@ mod tests {
 
     #[test]
     fn backups_expire_by_count_age_or_size_except_the_last() {
-        let check = |taken: &[u64], count: usize, age_s: Option<u64>, bytes_max: u64, expected: &[u64]| {
-            let stored = |at: &u64| StoredBackup { name: at.to_string(), taken_s: *at, revision: 1, bytes: 1 };
-            let all: Vec<StoredBackup> = taken.iter().map(stored).collect();
-            let retention = Retention { count, age: age_s.map(Duration::from_secs) };
-            let expired: Vec<u64> = retention.expired(&all, 100, bytes_max).iter().map(|it| it.taken_s).collect();
-            assert_eq!(expired, expected, "{count} of {taken:?}, none older than {age_s:?}");
-        };
+        let check =
+            |taken: &[u64], count: usize, age_s: Option<u64>, bytes_max: u64, expected: &[u64]| {
+                let stored = |at: &u64| StoredBackup {
+                    name: at.to_string(),
+                    taken_s: *at,
+                    revision: 1,
+                    bytes: 1,
+                };
+                let all: Vec<StoredBackup> = taken.iter().map(stored).collect();
+                let retention = Retention { count, age: age_s.map(Duration::from_secs) };
+                let expired: Vec<u64> =
+                    retention.expired(&all, 100, bytes_max).iter().map(|it| it.taken_s).collect();
+                assert_eq!(expired, expected, "{count} of {taken:?}, none older than {age_s:?}");
+            };
         check(&[], 2, None, 9, &[]);
         check(&[10, 20, 30], 3, None, 9, &[]);
         check(&[900, 20, 30], 2, None, 9, &[900]);

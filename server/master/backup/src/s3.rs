@@ -125,12 +125,17 @@ impl Bucket {
         // Amazon wants the bucket in the host's name; others seldom have names for their buckets, nor has TLS for dots.
         let (endpoint, style) = match &args.s3_endpoint {
             Some(url) => (url.clone(), UrlStyle::Path),
-            None if name.contains('.') => (format!("https://s3.{}.amazonaws.com", args.s3_region), UrlStyle::Path),
+            None if name.contains('.') => {
+                (format!("https://s3.{}.amazonaws.com", args.s3_region), UrlStyle::Path)
+            }
             None => (format!("https://s3.{}.amazonaws.com", args.s3_region), UrlStyle::VirtualHost),
         };
-        let endpoint: Url = endpoint.parse().with_context(|| format!("{endpoint} is not a valid URL"))?;
-        let bucket = rusty_s3::Bucket::new(endpoint, style, name.to_owned(), args.s3_region.clone())?;
-        let web = HttpClient::new(args.s3_ca.as_deref())?.with_proxies(ProxyRules::from_environment());
+        let endpoint: Url =
+            endpoint.parse().with_context(|| format!("{endpoint} is not a valid URL"))?;
+        let bucket =
+            rusty_s3::Bucket::new(endpoint, style, name.to_owned(), args.s3_region.clone())?;
+        let web =
+            HttpClient::new(args.s3_ca.as_deref())?.with_proxies(ProxyRules::from_environment());
         Ok(Self {
             bucket,
             prefix: prefix.to_owned(),
@@ -212,14 +217,18 @@ impl Bucket {
             let put = || self.upload(&sign, &first);
             return retry(self.settings.transfer, put).await.map(drop);
         }
-        let create = |keys: &Credentials| self.bucket.create_multipart_upload(Some(keys), &key).sign(SIGNED_FOR);
+        let create = |keys: &Credentials| {
+            self.bucket.create_multipart_upload(Some(keys), &key).sign(SIGNED_FOR)
+        };
         let ask = || self.ask(Method::POST, &create);
         let answer = retry(self.settings.transfer, ask).await.context("beginning an upload")?;
         let upload = CreateMultipartUpload::parse_response(&answer)?;
         let sent = self.parts(&key, upload.upload_id(), first, &mut parts).await;
         if sent.is_err() {
             let abort = |keys: &Credentials| {
-                self.bucket.abort_multipart_upload(Some(keys), &key, upload.upload_id()).sign(SIGNED_FOR)
+                self.bucket
+                    .abort_multipart_upload(Some(keys), &key, upload.upload_id())
+                    .sign(SIGNED_FOR)
             };
             // If that fails, too, the store's lifecycle rule for incomplete uploads removes the parts.
             let _ = retry(self.settings.question, || self.ask(Method::DELETE, &abort)).await;
@@ -234,9 +243,13 @@ impl Bucket {
         while !next.bytes.is_empty() {
             ensure!(tags.len() < PARTS_MAX, "it is larger than the store takes");
             let number = u16::try_from(tags.len() + 1).context("too many parts")?;
-            let sign = |keys: &Credentials| next.sign(self.bucket.upload_part(Some(keys), key, number, upload));
+            let sign = |keys: &Credentials| {
+                next.sign(self.bucket.upload_part(Some(keys), key, number, upload))
+            };
             let put = || self.upload(&sign, &next);
-            let answer = retry(self.settings.transfer, put).await.with_context(|| format!("part {number}"))?;
+            let answer = retry(self.settings.transfer, put)
+                .await
+                .with_context(|| format!("part {number}"))?;
             let tag = answer.get(header::ETAG).and_then(|tag| tag.to_str().ok());
             tags.push(tag.context("the store gave a part no tag")?.to_owned());
             next = parts.next().await?;
@@ -266,7 +279,8 @@ impl Bucket {
 
     async fn try_complete(&self, url: &Url, body: String) -> Result<(), RequestError> {
         let limits = StallLimits { answer: self.settings.complete_limit, ..self.settings.limits };
-        let request = Request::post(url.as_str()).body(Bytes::from(body)).map_err(RequestError::permanent)?;
+        let request =
+            Request::post(url.as_str()).body(Bytes::from(body)).map_err(RequestError::permanent)?;
         let answer = self.send(request, limits).await?;
         let status = answer.status();
         let answer = api_http::body_within(answer, limits.answer).await?;
@@ -285,7 +299,12 @@ impl Bucket {
     }
 
     /// Requests an object from a byte on; with a tag, only while the object has that tag.
-    async fn open(&self, key: &str, from: u64, tag: Option<&str>) -> Result<Response<Body>, RequestError> {
+    async fn open(
+        &self,
+        key: &str,
+        from: u64,
+        tag: Option<&str>,
+    ) -> Result<Response<Body>, RequestError> {
         let keys = self.credentials.get().await?;
         let url = self.bucket.get_object(Some(&keys), key).sign(SIGNED_FOR);
         let mut request = Request::get(url.as_str());
@@ -298,14 +317,25 @@ impl Bucket {
         let request = request.body(Bytes::new()).map_err(RequestError::permanent)?;
         let response = self.send(request, self.settings.small()).await?;
         if from > 0 && response.status() != StatusCode::PARTIAL_CONTENT {
-            return Err(RequestError::permanent(anyhow!("the store cannot resume the interrupted download")));
+            return Err(RequestError::permanent(anyhow!(
+                "the store cannot resume the interrupted download"
+            )));
         }
         Ok(response)
     }
 
     /// Sends the pieces of an object to the reader. A download that breaks off goes on over another connection, or ends in an error.
-    async fn forward(self, key: String, mut response: Response<Body>, send: mpsc::Sender<io::Result<Bytes>>) {
-        let tag = response.headers().get(header::ETAG).and_then(|tag| tag.to_str().ok()).map(str::to_owned);
+    async fn forward(
+        self,
+        key: String,
+        mut response: Response<Body>,
+        send: mpsc::Sender<io::Result<Bytes>>,
+    ) {
+        let tag = response
+            .headers()
+            .get(header::ETAG)
+            .and_then(|tag| tag.to_str().ok())
+            .map(str::to_owned);
         let (mut at, mut retries) = (0, Retries::new(self.settings.transfer));
         loop {
             let broken = match piece(response.body_mut(), self.settings.limits.piece).await {
@@ -337,7 +367,8 @@ impl Bucket {
 
     pub(super) async fn remove(&self, name: &str) -> Result<()> {
         let key = self.key(name);
-        let sign = |keys: &Credentials| self.bucket.delete_object(Some(keys), &key).sign(SIGNED_FOR);
+        let sign =
+            |keys: &Credentials| self.bucket.delete_object(Some(keys), &key).sign(SIGNED_FOR);
         match retry(self.settings.question, || self.ask(Method::DELETE, &sign)).await {
             // Amazon's store reports success for an object that is gone already, and Google's does not.
             Err(error) if TargetErrorKind::of(&error) == TargetErrorKind::Missing => Ok(()),
@@ -367,7 +398,11 @@ impl Bucket {
     }
 
     /// Sends a signed request. An answer without success is an error, with the store's message.
-    async fn send(&self, request: Request<Bytes>, limits: StallLimits) -> Result<Response<Body>, RequestError> {
+    async fn send(
+        &self,
+        request: Request<Bytes>,
+        limits: StallLimits,
+    ) -> Result<Response<Body>, RequestError> {
         let response = self.web.send(request, limits).await?;
         self.has_answered.store(true, Ordering::Relaxed);
         let status = response.status();
@@ -410,7 +445,9 @@ impl Parts {
                 let Some(chunk) = self.chunks.recv().await else { break };
                 self.rest = chunk;
             }
-            part.extend_from_slice(&self.rest.split_to(self.rest.len().min(self.length - part.len())));
+            part.extend_from_slice(
+                &self.rest.split_to(self.rest.len().min(self.length - part.len())),
+            );
         }
         let bytes = part.freeze();
         let hashed = bytes.clone();

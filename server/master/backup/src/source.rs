@@ -29,7 +29,12 @@ impl BackupSource {
     ///
     /// # Errors
     /// When the keys cannot be wrapped.
-    pub fn backup(self, snapshot: Snapshot, taken_s: u64, passphrase: &[u8]) -> anyhow::Result<Backup> {
+    pub fn backup(
+        self,
+        snapshot: Snapshot,
+        taken_s: u64,
+        passphrase: &[u8],
+    ) -> anyhow::Result<Backup> {
         let keys = (!passphrase.is_empty()).then(|| self.keyring.wrap(passphrase)).transpose();
         let keys = keys.context("wrapping the keys")?;
         let files = self.files().encrypt(&self.keyring);

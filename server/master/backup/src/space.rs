@@ -37,7 +37,8 @@ impl Space {
         let store_disk = Folder::new(store.data_dir.clone()).disk().await;
         let is_shared_with_store = store_disk.is_some_and(|it| it.total_bytes == disk.total_bytes);
         // Half as much again, so that the store has room to write before it reaches its reserve.
-        let kept_free = if is_shared_with_store { store.reserve_bytes.saturating_mul(3) / 2 } else { 0 };
+        let kept_free =
+            if is_shared_with_store { store.reserve_bytes.saturating_mul(3) / 2 } else { 0 };
         Self { spare_bytes: disk.free_bytes.saturating_sub(kept_free), is_shared_with_store }
     }
 
@@ -48,7 +49,8 @@ impl Space {
 
     /// The limit for scheduled backups. They leave a quarter to the continuous backup, and another to a store on that disk.
     pub(crate) fn for_scheduled(self, used_bytes: u64) -> u64 {
-        self.spare_bytes.saturating_add(used_bytes) / 4 * if self.is_shared_with_store { 2 } else { 3 }
+        self.spare_bytes.saturating_add(used_bytes) / 4
+            * if self.is_shared_with_store { 2 } else { 3 }
     }
 
     /// The largest file that may be written. Beside the store there must be room for a scheduled and a base backup at once.
@@ -71,8 +73,11 @@ impl Space {
 /// About the size of a full backup without history.
 pub(crate) async fn backup_bytes(snapshot: Snapshot) -> Result<u64> {
     let sum = move || {
-        let entries = snapshot.between(&KeyRange { start: bytes::Bytes::new(), end: RangeEnd::Last });
-        entries.map(|entry| (entry.key.len() + entry.value_len() + ENTRY_OVERHEAD_BYTES) as u64).sum()
+        let entries =
+            snapshot.between(&KeyRange { start: bytes::Bytes::new(), end: RangeEnd::Last });
+        entries
+            .map(|entry| (entry.key.len() + entry.value_len() + ENTRY_OVERHEAD_BYTES) as u64)
+            .sum()
     };
     Ok(tokio::task::spawn_blocking(sum).await?)
 }

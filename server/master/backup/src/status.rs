@@ -179,12 +179,15 @@ impl BackupStatus {
         report.failing = known.failure().cloned().unwrap_or_default();
         report.restorable_s = known.restorable_s();
         let awaits_first_segment = known.complete_at.is_some() && known.complete_s == 0;
-        let has_looked =
-            [BackupOperation::Probe, BackupOperation::Election].iter().all(|it| known.results.contains_key(it));
+        let has_looked = [BackupOperation::Probe, BackupOperation::Election]
+            .iter()
+            .all(|it| known.results.contains_key(it));
         report.is_starting = awaits_first_segment || !has_looked;
         if report.failing.is_empty() && known.lag_s() >= FAILING_LAG_S {
-            let why =
-                known.interruption.as_deref().unwrap_or("the location is slow or does not answer, or this master lags");
+            let why = known
+                .interruption
+                .as_deref()
+                .unwrap_or("the location is slow or does not answer, or this master lags");
             report.failing = format!("the continuous backup is {} s behind: {why}", known.lag_s());
         }
         (!known.every.is_zero()).then_some(report)
@@ -200,8 +203,16 @@ impl Collector for BackupMetrics {
         let known = self.0.0.lock();
         let report = &known.report;
         let gauges = [
-            ("trireme_backup_interval_seconds", "Interval between backups; 0 if they are off", known.every.as_secs()),
-            ("trireme_backup_last_success_timestamp_seconds", "When the last good backup was taken", report.last_s),
+            (
+                "trireme_backup_interval_seconds",
+                "Interval between backups; 0 if they are off",
+                known.every.as_secs(),
+            ),
+            (
+                "trireme_backup_last_success_timestamp_seconds",
+                "When the last good backup was taken",
+                report.last_s,
+            ),
             ("trireme_backup_last_size_bytes", "Size of the last good backup", report.last_bytes),
             ("trireme_backup_kept", "Backups at the target", report.kept as u64),
             (
@@ -221,18 +232,29 @@ impl Collector for BackupMetrics {
             ),
         ];
         for (name, help, value) in gauges {
-            ConstGauge::new(value).encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)?;
+            ConstGauge::new(value).encode(encoder.encode_descriptor(
+                name,
+                help,
+                None,
+                MetricType::Gauge,
+            )?)?;
         }
-        let (name, help) =
-            ("trireme_backup_last_duration_seconds", "Making, writing and checking the last good backup");
+        let (name, help) = (
+            "trireme_backup_last_duration_seconds",
+            "Making, writing and checking the last good backup",
+        );
         ConstGauge::new(known.took.as_secs_f64()).encode(encoder.encode_descriptor(
             name,
             help,
             None,
             MetricType::Gauge,
         )?)?;
-        let mut attempts =
-            encoder.encode_descriptor("trireme_backup_attempts", "Backups begun", None, MetricType::Counter)?;
+        let mut attempts = encoder.encode_descriptor(
+            "trireme_backup_attempts",
+            "Backups begun",
+            None,
+            MetricType::Counter,
+        )?;
         for (result, count) in [("made", known.made), ("failed", known.failed)] {
             ConstCounter::new(count).encode(attempts.encode_family(&[("result", result)])?)?;
         }

@@ -35,18 +35,23 @@ impl BackupTarget {
     ///
     /// # Errors
     /// When the place cannot be read.
-    pub fn list<'a>(&'a self, cluster: Option<&'a str>) -> BoxFuture<'a, Result<Vec<StoredBackup>>> {
+    pub fn list<'a>(
+        &'a self,
+        cluster: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<Vec<StoredBackup>>> {
         Box::pin(async move {
             let found = self.objects("", "").await?;
             let mut all: Vec<StoredBackup> = found
                 .into_iter()
                 .filter_map(|StoredObject { name, bytes }| {
-                    let BackupName { taken_s, revision, .. } =
-                        BackupName::parse(&name).filter(|said| cluster.is_none_or(|cluster| said.is_of(cluster)))?;
+                    let BackupName { taken_s, revision, .. } = BackupName::parse(&name)
+                        .filter(|said| cluster.is_none_or(|cluster| said.is_of(cluster)))?;
                     Some(StoredBackup { name, taken_s, revision, bytes })
                 })
                 .collect();
-            all.sort_by(|a, b| (a.taken_s, a.revision, &a.name).cmp(&(b.taken_s, b.revision, &b.name)));
+            all.sort_by(|a, b| {
+                (a.taken_s, a.revision, &a.name).cmp(&(b.taken_s, b.revision, &b.name))
+            });
             Ok(all)
         })
     }

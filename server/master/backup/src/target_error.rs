@@ -84,9 +84,12 @@ mod tests {
         let in_download = io::Error::other(TargetError { kind: Refused, cause: anyhow!("403") });
         assert_eq!(kind(raft_backup::Error::Io(in_download).into()), Refused);
         assert_eq!(kind(raft_backup::Error::NotABackup.into()), Damaged);
-        for (errno, expected) in
-            [(Errno::NOENT, Missing), (Errno::NOSPC, Refused), (Errno::IO, Refused), (Errno::TIMEDOUT, Unavailable)]
-        {
+        for (errno, expected) in [
+            (Errno::NOENT, Missing),
+            (Errno::NOSPC, Refused),
+            (Errno::IO, Refused),
+            (Errno::TIMEDOUT, Unavailable),
+        ] {
             assert_eq!(kind(io::Error::from(errno).into()), expected);
         }
         assert_eq!(kind(anyhow!("unknown")), Unavailable);

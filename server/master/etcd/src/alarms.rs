@@ -27,12 +27,18 @@ fn automatic_alarms(status: &StoreStatus, memory: Option<MemoryUsage>) -> Vec<pb
     };
     let full = memory.is_some_and(MemoryUsage::is_full).then_some(pb::AlarmType::Nospace);
     let raised = status.refusal.as_ref().map(kind).or(full);
-    raised.into_iter().map(|alarm| pb::AlarmMember { member_id: status.id, alarm: alarm.into() }).collect()
+    raised
+        .into_iter()
+        .map(|alarm| pb::AlarmMember { member_id: status.id, alarm: alarm.into() })
+        .collect()
 }
 
 fn stored_alarms(state: &Snapshot) -> Vec<pb::AlarmMember> {
     let message = |alarm: EtcdAlarm| {
-        Some(pb::AlarmMember { member_id: alarm.member_id, alarm: pb::AlarmType::from_str_name(&alarm.name)?.into() })
+        Some(pb::AlarmMember {
+            member_id: alarm.member_id,
+            alarm: pb::AlarmType::from_str_name(&alarm.name)?.into(),
+        })
     };
     state.cluster_metadata().records().filter_map(message).collect()
 }
@@ -57,10 +63,15 @@ impl EtcdApi {
         let alarms = match request.action() {
             AlarmAction::Get => {
                 let _ = self.latest(false, deadline.min(Instant::now() + LIST_TIMEOUT)).await;
-                self.alarms().into_iter().filter(|alarm| is_any || alarm.alarm == request.alarm).collect()
+                self.alarms()
+                    .into_iter()
+                    .filter(|alarm| is_any || alarm.alarm == request.alarm)
+                    .collect()
             }
             AlarmAction::Activate if is_any => Vec::new(),
-            AlarmAction::Deactivate if !stored_alarms(&self.latest(false, deadline).await?).contains(&named) => {
+            AlarmAction::Deactivate
+                if !stored_alarms(&self.latest(false, deadline).await?).contains(&named) =>
+            {
                 Vec::new()
             }
             action => {
@@ -71,8 +82,14 @@ impl EtcdApi {
         Ok(pb::AlarmResponse { header: Some(self.current_header()), alarms })
     }
 
-    async fn store_alarm(&self, alarm: pb::AlarmMember, is_raised: bool, deadline: Instant) -> Result<(), Status> {
-        let record = EtcdAlarm { member_id: alarm.member_id, name: alarm.alarm().as_str_name().to_owned() };
+    async fn store_alarm(
+        &self,
+        alarm: pb::AlarmMember,
+        is_raised: bool,
+        deadline: Instant,
+    ) -> Result<(), Status> {
+        let record =
+            EtcdAlarm { member_id: alarm.member_id, name: alarm.alarm().as_str_name().to_owned() };
         let command = if is_raised { record.command() } else { record.delete_command() };
         self.propose(command, deadline).await?;
         self.has_alarm.expire();
@@ -80,8 +97,13 @@ impl EtcdApi {
     }
 
     /// Refuses a write that an alarm or the quota forbids.
-    pub(crate) async fn check_alarms(&self, needs_space: bool, deadline: Instant) -> Result<(), Status> {
-        let may_be_full = needs_space && self.settings.quota_bytes.is_some_and(|quota| self.counted_bytes() > quota);
+    pub(crate) async fn check_alarms(
+        &self,
+        needs_space: bool,
+        deadline: Instant,
+    ) -> Result<(), Status> {
+        let may_be_full = needs_space
+            && self.settings.quota_bytes.is_some_and(|quota| self.counted_bytes() > quota);
         if may_be_full || self.has_alarm.get(|| !stored_alarms(&self.store.snapshot()).is_empty()) {
             return Box::pin(self.check_latest_alarms(needs_space, deadline)).await;
         }
@@ -89,7 +111,11 @@ impl EtcdApi {
     }
 
     /// Another member may have compacted or disarmed a moment ago, so the read is linearizable.
-    async fn check_latest_alarms(&self, needs_space: bool, deadline: Instant) -> Result<(), Status> {
+    async fn check_latest_alarms(
+        &self,
+        needs_space: bool,
+        deadline: Instant,
+    ) -> Result<(), Status> {
         let alarms = stored_alarms(&self.latest(false, deadline).await?);
         if alarms.iter().any(|alarm| alarm.alarm() == pb::AlarmType::Corrupt) {
             return Err(Status::CORRUPT);
@@ -103,8 +129,12 @@ impl EtcdApi {
                 "the database exceeds --quota-backend-bytes: delete keys or compact, then run `etcdctl alarm disarm`"
             );
             let member_id = self.store_status().borrow().id;
-            self.store_alarm(pb::AlarmMember { member_id, alarm: pb::AlarmType::Nospace.into() }, true, deadline)
-                .await?;
+            self.store_alarm(
+                pb::AlarmMember { member_id, alarm: pb::AlarmType::Nospace.into() },
+                true,
+                deadline,
+            )
+            .await?;
         }
         Err(Status::NO_SPACE)
     }
@@ -117,12 +147,16 @@ impl EtcdApi {
 
     /// The size without regard to recent compactions. It needs no snapshot.
     fn counted_bytes(&self) -> u64 {
-        EMPTY_BYTES + self.store.memory_usage().map_or(0, |memory| memory.used_bytes) + self.history_size.bytes()
+        EMPTY_BYTES
+            + self.store.memory_usage().map_or(0, |memory| memory.used_bytes)
+            + self.history_size.bytes()
     }
 
     /// The quota, or else the memory budget.
     pub(crate) fn quota_bytes(&self) -> u64 {
-        self.settings.quota_bytes.unwrap_or_else(|| self.store.memory_usage().map_or(0, |memory| memory.budget_bytes))
+        self.settings
+            .quota_bytes
+            .unwrap_or_else(|| self.store.memory_usage().map_or(0, |memory| memory.budget_bytes))
     }
 }
 
@@ -137,17 +171,27 @@ mod tests {
     fn refused_writes_raise_an_alarm_and_return_etcds_error() {
         let check = |reason: RefusalReason, alarm: &str, code: Code, text: &str| {
             let refusal = WriteRefusal { reason, message: "why".to_owned() };
-            let status = StoreStatus { id: 7, refusal: Some(refusal.clone()), ..StoreStatus::default() };
+            let status =
+                StoreStatus { id: 7, refusal: Some(refusal.clone()), ..StoreStatus::default() };
             let raised = automatic_alarms(&status, None);
             assert!(raised.len() == 1 && raised[0].member_id == 7, "{raised:?}");
             assert_eq!(raised[0].alarm().as_str_name(), alarm);
             let status = Status::from(ProposeError::NotApplied(Rejection::ReadOnly(refusal)));
             assert_eq!((status.code, &*status.message), (code, text));
         };
-        check(RefusalReason::NoSpace, "NOSPACE", Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded");
+        check(
+            RefusalReason::NoSpace,
+            "NOSPACE",
+            Code::ResourceExhausted,
+            "etcdserver: mvcc: database space exceeded",
+        );
         check(RefusalReason::Diverged, "CORRUPT", Code::DataLoss, "etcdserver: corrupt cluster");
-        let using =
-            |used_bytes| automatic_alarms(&StoreStatus::default(), Some(MemoryUsage { used_bytes, budget_bytes: 10 }));
+        let using = |used_bytes| {
+            automatic_alarms(
+                &StoreStatus::default(),
+                Some(MemoryUsage { used_bytes, budget_bytes: 10 }),
+            )
+        };
         assert!(using(9).is_empty());
         assert_eq!(using(10)[0].alarm(), pb::AlarmType::Nospace);
     }

@@ -74,14 +74,19 @@ pub struct EtcdApi {
 impl EtcdApi {
     /// An API over a store. It spawns a task on the current runtime that follows the store's events for watches.
     pub fn new(options: Options) -> Arc<Self> {
-        let cluster_id =
-            options.settings.cluster_id.unwrap_or_else(|| xxhash_rust::xxh3::xxh3_64(options.cluster_id.as_bytes()));
+        let cluster_id = options
+            .settings
+            .cluster_id
+            .unwrap_or_else(|| xxhash_rust::xxh3::xxh3_64(options.cluster_id.as_bytes()));
         Arc::new(Self {
             headers: Arc::new(Headers { cluster_id, status: options.store.status() }),
             hub: WatchHub::start(&options.store),
             memory: options.memory,
             history_size: HistorySize::start(&options.store, options.settings.quota_bytes),
-            reconfig_check: options.settings.checks_reconfig.then(|| ReconfigCheck::start(options.store.status())),
+            reconfig_check: options
+                .settings
+                .checks_reconfig
+                .then(|| ReconfigCheck::start(options.store.status())),
             gateway_calls: Arc::new(Semaphore::new(options.settings.streams_max as usize)),
             store: options.store,
             member: options.member,
@@ -142,7 +147,11 @@ impl EtcdApi {
     }
 
     /// Proposes one command and waits until it is applied here. A refusal is an error.
-    pub(crate) async fn propose(&self, command: Command, deadline: Instant) -> Result<Outcome, Status> {
+    pub(crate) async fn propose(
+        &self,
+        command: Command,
+        deadline: Instant,
+    ) -> Result<Outcome, Status> {
         let mut outcomes = self.store.propose(vec![command], deadline).await?;
         match outcomes.pop() {
             Some(Outcome::Refused(refusal)) => Err(Status::from(&refusal)),
@@ -152,7 +161,11 @@ impl EtcdApi {
     }
 
     /// The latest state: linearizable, or the member's own when `serializable`.
-    pub(crate) async fn latest(&self, serializable: bool, deadline: Instant) -> Result<Snapshot, Status> {
+    pub(crate) async fn latest(
+        &self,
+        serializable: bool,
+        deadline: Instant,
+    ) -> Result<Snapshot, Status> {
         match serializable {
             true => Ok(self.store.snapshot()),
             false => Ok(self.store.read(ReadLevel::Linearizable, deadline).await?),
@@ -160,7 +173,10 @@ impl EtcdApi {
     }
 
     /// Refuses writes to the read-only keys.
-    pub(crate) fn check_writable(&self, touches: impl FnOnce(&KeyRange) -> bool) -> Result<(), Status> {
+    pub(crate) fn check_writable(
+        &self,
+        touches: impl FnOnce(&KeyRange) -> bool,
+    ) -> Result<(), Status> {
         match &self.read_only {
             Some(range) if touches(range) => Err(Status::new(
                 Code::PermissionDenied,
@@ -201,7 +217,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_member_without_a_quorum_times_out_as_soon_as_etcd() {
-        for (ready, takes_s, expected) in [(true, 20, (true, 20)), (false, 20, (false, 7)), (false, 5, (true, 5))] {
+        for (ready, takes_s, expected) in
+            [(true, 20, (true, 20)), (false, 20, (false, 7)), (false, 5, (true, 5))]
+        {
             let status = watch::Sender::new(StoreStatus { ready, ..StoreStatus::default() });
             let begun = tokio::time::Instant::now();
             let call = async {

@@ -21,7 +21,10 @@ impl EtcdApi {
             true => self.members(deadline).await?,
             false => self.store_status().borrow().members.clone(),
         };
-        Ok(pb::MemberListResponse { header: Some(self.cluster_header()), members: self.messages(&members) })
+        Ok(pb::MemberListResponse {
+            header: Some(self.cluster_header()),
+            members: self.messages(&members),
+        })
     }
 
     pub(crate) async fn member_add(
@@ -72,7 +75,12 @@ impl EtcdApi {
     ) -> Result<pb::MemberUpdateResponse, Status> {
         let address = peer_address(&request.peer_ur_ls, self.settings.peer_scheme)?;
         self.member(request.id, deadline).await?;
-        if self.members(deadline).await?.iter().any(|m| m.id != request.id && m.peer_address == address) {
+        if self
+            .members(deadline)
+            .await?
+            .iter()
+            .any(|m| m.id != request.id && m.peer_address == address)
+        {
             return Err(Status::PEER_URL_EXISTS);
         }
         self.membership()?.update(request.id, address, deadline).await?;
@@ -109,7 +117,8 @@ impl EtcdApi {
             peer_ur_ls: vec![format!("{}://{}", self.settings.peer_scheme, member.peer_address)],
             client_ur_ls: member.etcd_url.split_terminator(',').map(str::to_owned).collect(),
             // A member that is added as a voter needs no promotion.
-            is_learner: !member.voter && (member.kind != MemberKind::Master || !member.name.is_empty()),
+            is_learner: !member.voter
+                && (member.kind != MemberKind::Master || !member.name.is_empty()),
         };
         members.iter().map(message).collect()
     }
@@ -127,11 +136,15 @@ fn peer_address(urls: &[String], scheme: &str) -> Result<String, Status> {
         let path = url.strip_prefix(&format!("{scheme}://")).filter(|path| !path.is_empty());
         return path.map(str::to_owned).ok_or(Status::MEMBER_BAD_URLS);
     }
-    let address =
-        url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).ok_or(Status::MEMBER_BAD_URLS)?;
+    let address = url
+        .strip_prefix("https://")
+        .or_else(|| url.strip_prefix("http://"))
+        .ok_or(Status::MEMBER_BAD_URLS)?;
     let address = address.trim_end_matches('/');
     match address.rsplit_once(':') {
-        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(address.to_owned()),
+        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => {
+            Ok(address.to_owned())
+        }
         _ => Err(Status::MEMBER_BAD_URLS),
     }
 }

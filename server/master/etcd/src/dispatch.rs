@@ -48,8 +48,9 @@ impl EtcdApi {
         let (parts, body) = request.into_parts();
         // Renewals and health checks do not wait for memory.
         let path = parts.uri.path();
-        let is_urgent =
-            path.ends_with("/LeaseKeepAlive") || path.ends_with("/keepalive") || path.ends_with("Health/Watch");
+        let is_urgent = path.ends_with("/LeaseKeepAlive")
+            || path.ends_with("/keepalive")
+            || path.ends_with("Health/Watch");
         let account = self.account_of(&parts);
         let paced = |body: Body| if is_urgent { body } else { body.paced(&account) };
         if is_grpc {
@@ -96,10 +97,20 @@ impl EtcdApi {
         let deadline = Instant::now() + limit.map_or(KV_TIMEOUT, |limit| limit.min(KV_TIMEOUT));
         let status = &self.headers.status;
         let result = match parts.uri.path() {
-            PUT => return grpc::lazy_response(while_connected(status, self.call_put(body, deadline)).await),
+            PUT => {
+                return grpc::lazy_response(
+                    while_connected(status, self.call_put(body, deadline)).await,
+                );
+            }
             RANGE => while_connected(status, self.call_range(body, deadline)).await,
-            TXN => return grpc::lazy_response(while_connected(status, self.call_txn(body, deadline)).await),
-            path => Box::pin(self.call_other(path, body, needs_leader, limit, Caller::of(&parts))).await,
+            TXN => {
+                return grpc::lazy_response(
+                    while_connected(status, self.call_txn(body, deadline)).await,
+                );
+            }
+            path => {
+                Box::pin(self.call_other(path, body, needs_leader, limit, Caller::of(&parts))).await
+            }
         };
         result.unwrap_or_else(|status| grpc::status_response(&status))
     }
@@ -113,24 +124,38 @@ impl EtcdApi {
             }
         };
         let open = self.account().count(Stage::Open, STREAM_BYTES);
-        grpc::stream_response(Box::new(UntilStopped { source, stopped: Box::pin(stopped), _open: open }))
+        grpc::stream_response(Box::new(UntilStopped {
+            source,
+            stopped: Box::pin(stopped),
+            _open: open,
+        }))
     }
 
     /// What a call must await while this member catches up after its start, before its caller is known: in an old state, authentication
     /// may be off and a certificate not revoked. It ends with a refusal when that takes too long.
-    pub fn hold<B>(self: &Arc<Self>, request: &Request<B>) -> Option<BoxFuture<'static, Option<Response<Body>>>> {
+    pub fn hold<B>(
+        self: &Arc<Self>,
+        request: &Request<B>,
+    ) -> Option<BoxFuture<'static, Option<Response<Body>>>> {
         if !self.headers.status.borrow().is_catching_up {
             return None;
         }
         let (path, is_grpc) = (request.uri().path(), is_grpc(request));
-        let is_call = if is_grpc { !path.starts_with("/grpc.health.v1.Health/") } else { gateway::is_gateway(path) };
+        let is_call = if is_grpc {
+            !path.starts_with("/grpc.health.v1.Health/")
+        } else {
+            gateway::is_gateway(path)
+        };
         let (api, mut status) = (self.clone(), self.store_status());
         let (deadline, failure) = match grpc::require_leader(request.headers()) {
             true => (Instant::now(), Status::NO_LEADER),
             false => (crate::api::deadline(grpc::timeout(request.headers())), Status::TIMEOUT),
         };
         let held = async move {
-            let caught_up = tokio::time::timeout_at(deadline.into(), status.wait_for(|status| !status.is_catching_up));
+            let caught_up = tokio::time::timeout_at(
+                deadline.into(),
+                status.wait_for(|status| !status.is_catching_up),
+            );
             let has_caught_up = matches!(caught_up.await, Ok(Ok(_)));
             api.auth.expire();
             api.has_alarm.expire();
@@ -141,7 +166,10 @@ impl EtcdApi {
 
     /// The response to a client that may not use this API.
     pub fn deny<B>(request: &Request<B>) -> Response<Body> {
-        error_response(is_grpc(request), &Status::new(Code::PermissionDenied, "etcdserver: permission denied"))
+        error_response(
+            is_grpc(request),
+            &Status::new(Code::PermissionDenied, "etcdserver: permission denied"),
+        )
     }
 
     /// The response to a call that panicked.
@@ -160,7 +188,8 @@ impl EtcdApi {
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
-        let (message, mut room) = grpc::unary(body, self.settings.message_max(), &self.account()).await?;
+        let (message, mut room) =
+            grpc::unary(body, self.settings.message_max(), &self.account()).await?;
         if room.is_some() {
             let decoded_bytes = if path == TXN { self.decoded_txn_bytes(&message)? } else { 0 };
             let bytes = decoded_bytes + (1 + MESSAGE_COPIES) * message.len();
@@ -178,22 +207,29 @@ impl EtcdApi {
         self.put(message.parse()?, deadline).await
     }
 
-    async fn call_range<B>(self: &Arc<Self>, body: B, deadline: Instant) -> Result<Response<Body>, Status>
+    async fn call_range<B>(
+        self: &Arc<Self>,
+        body: B,
+        deadline: Instant,
+    ) -> Result<Response<Body>, Status>
     where
         B: http_body::Body<Data = Bytes> + Unpin,
         B::Error: fmt::Display,
     {
-        let (message, _room) = grpc::unary(body, self.settings.message_max(), &self.account()).await?;
+        let (message, _room) =
+            grpc::unary(body, self.settings.message_max(), &self.account()).await?;
         let request: pb::RangeRequest = grpc::decode(message)?;
         if request.range_end.is_empty() {
             return Ok(grpc::lazy_response(self.range(request, deadline).await));
         }
         // A long range gets a task of its own: the task of the connection has other calls to serve.
         let api = self.clone();
-        let range =
-            ACCOUNT.scope(self.account(), async move { grpc::lazy_response(api.range(request, deadline).await) });
+        let range = ACCOUNT.scope(self.account(), async move {
+            grpc::lazy_response(api.range(request, deadline).await)
+        });
         let answer = tokio::spawn(contain_future(Part::Request, range)).await;
-        let answer = answer.map_err(|error| Status::new(Code::Internal, format!("etcdserver: {error}")))?;
+        let answer =
+            answer.map_err(|error| Status::new(Code::Internal, format!("etcdserver: {error}")))?;
         Ok(answer?)
     }
 
@@ -219,16 +255,21 @@ impl EtcdApi {
         B::Error: fmt::Display,
     {
         let deadline = crate::api::deadline(limit);
-        let Some((service, method)) = path.strip_prefix('/').and_then(|path| path.split_once('/')) else {
+        let Some((service, method)) = path.strip_prefix('/').and_then(|path| path.split_once('/'))
+        else {
             return Err(Status::unknown_method("", path));
         };
         // These calls can stay open for ever.
         let _open = match method {
-            "Watch" | "LeaseKeepAlive" | "Lock" | "Campaign" | "Observe" => Some(self.account().open(STREAM_BYTES)?),
+            "Watch" | "LeaseKeepAlive" | "Lock" | "Campaign" | "Observe" => {
+                Some(self.account().open(STREAM_BYTES)?)
+            }
             _ => None,
         };
         match (service, method) {
-            ("etcdserverpb.Watch", "Watch") => return Ok(self.stream(self.watch(body, needs_leader, caller))),
+            ("etcdserverpb.Watch", "Watch") => {
+                return Ok(self.stream(self.watch(body, needs_leader, caller)));
+            }
             ("etcdserverpb.Lease", "LeaseKeepAlive") => {
                 return Ok(self.stream(self.lease_keep_alive(body, needs_leader, caller)));
             }
@@ -239,7 +280,9 @@ impl EtcdApi {
             "etcdserverpb.KV" => Box::pin(self.kv_call(method, message, deadline)),
             "etcdserverpb.Lease" => Box::pin(self.lease_call(method, message, deadline)),
             "etcdserverpb.Cluster" => Box::pin(self.cluster_call(method, message, deadline)),
-            "etcdserverpb.Maintenance" => Box::pin(self.maintenance_call(method, message, deadline)),
+            "etcdserverpb.Maintenance" => {
+                Box::pin(self.maintenance_call(method, message, deadline))
+            }
             "etcdserverpb.Auth" => Box::pin(self.auth_call(method, message, deadline)),
             "v3lockpb.Lock" => Box::pin(self.lock_call(method, message, limit)),
             "v3electionpb.Election" => Box::pin(self.election_call(method, message, limit)),
@@ -249,16 +292,31 @@ impl EtcdApi {
         call.await
     }
 
-    async fn kv_call(&self, method: &str, message: RawMessage, deadline: Instant) -> Result<Response<Body>, Status> {
+    async fn kv_call(
+        &self,
+        method: &str,
+        message: RawMessage,
+        deadline: Instant,
+    ) -> Result<Response<Body>, Status> {
         match method {
-            "DeleteRange" => Ok(grpc::lazy_response(self.delete_range(message.parse()?, deadline).await)),
+            "DeleteRange" => {
+                Ok(grpc::lazy_response(self.delete_range(message.parse()?, deadline).await))
+            }
             "Compact" => unary(self.compact(message.parse()?, deadline).await),
-            "RangeStream" => self.range_stream(message.parse()?, deadline).await.map(|pieces| self.stream(pieces)),
+            "RangeStream" => self
+                .range_stream(message.parse()?, deadline)
+                .await
+                .map(|pieces| self.stream(pieces)),
             _ => Err(Status::unknown_method("etcdserverpb.KV", method)),
         }
     }
 
-    async fn lease_call(&self, method: &str, message: RawMessage, deadline: Instant) -> Result<Response<Body>, Status> {
+    async fn lease_call(
+        &self,
+        method: &str,
+        message: RawMessage,
+        deadline: Instant,
+    ) -> Result<Response<Body>, Status> {
         match method {
             "LeaseGrant" => unary(self.lease_grant(message.parse()?, deadline).await),
             "LeaseRevoke" => unary(self.lease_revoke(message.parse()?, deadline).await),
@@ -348,13 +406,18 @@ impl EtcdApi {
 /// code.
 fn client_error(status: Status) -> Status {
     match status.code {
-        Code::InvalidArgument | Code::NotFound | Code::FailedPrecondition => Status { code: Code::Unknown, ..status },
+        Code::InvalidArgument | Code::NotFound | Code::FailedPrecondition => {
+            Status { code: Code::Unknown, ..status }
+        }
         _ => status,
     }
 }
 
 fn is_grpc<B>(request: &Request<B>) -> bool {
-    request.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+    request
+        .headers()
+        .get(CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
 pub(crate) fn unary(result: Result<impl Message, Status>) -> Result<Response<Body>, Status> {

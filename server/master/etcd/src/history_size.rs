@@ -30,7 +30,9 @@ impl HistorySize {
             let size = size.clone();
             let store = Arc::downgrade(store);
             tokio::spawn(async move {
-                while let Err(WatchError::Compacted { .. }) = size.count(&store, quota / SPANS).await {}
+                while let Err(WatchError::Compacted { .. }) =
+                    size.count(&store, quota / SPANS).await
+                {}
             });
         }
         size
@@ -43,7 +45,8 @@ impl HistorySize {
     /// Subtracts what a compaction has dropped.
     pub(crate) fn compact(&self, floor: Revision) {
         let mut counted = self.0.lock();
-        while let Some((_, bytes)) = counted.spans.pop_front_if(|(revision, _)| *revision <= floor) {
+        while let Some((_, bytes)) = counted.spans.pop_front_if(|(revision, _)| *revision <= floor)
+        {
             counted.bytes -= bytes;
         }
     }
@@ -51,14 +54,19 @@ impl HistorySize {
     /// Counts from the compaction floor on, until the store stops or a compaction overtakes it.
     async fn count(&self, store: &Weak<dyn Store>, span_bytes: u64) -> Result<(), WatchError> {
         *self.0.lock() = Spans::default();
-        let Some(cursor) = store.upgrade().map(|store| store.watch(b"", store.snapshot().compacted())) else {
+        let Some(cursor) =
+            store.upgrade().map(|store| store.watch(b"", store.snapshot().compacted()))
+        else {
             return Ok(());
         };
         let mut cursor = cursor?;
         loop {
             for event in cursor.next(EVENTS_MAX).await?.events {
-                let is_new_span =
-                    self.add(event.revision, event.previous.as_deref().map_or(0, entry_bytes), span_bytes);
+                let is_new_span = self.add(
+                    event.revision,
+                    event.previous.as_deref().map_or(0, entry_bytes),
+                    span_bytes,
+                );
                 if is_new_span && let Some(store) = store.upgrade() {
                     self.compact(store.snapshot().compacted());
                 }

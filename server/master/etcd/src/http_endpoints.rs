@@ -57,17 +57,28 @@ impl EtcdApi {
     async fn health_response(&self, query: &str) -> Response<Body> {
         let is_serializable = values(query, "serializable").any(|value| value == "true");
         let is_excluded = |name: &str| values(query, "exclude").any(|excluded| excluded == name);
-        let alarm = self.alarms().iter().map(|alarm| alarm.alarm().as_str_name()).find(|name| !is_excluded(name));
+        let alarm = self
+            .alarms()
+            .iter()
+            .map(|alarm| alarm.alarm().as_str_name())
+            .find(|name| !is_excluded(name));
         let reason = match alarm {
             Some(name) => format!("ALARM {name}"),
             None => match self.latest(is_serializable, Instant::now() + HEALTH_TIMEOUT).await {
                 Ok(_) => String::new(),
-                Err(_) if self.store_status().borrow().leader.is_none() => "RAFT NO LEADER".to_owned(),
+                Err(_) if self.store_status().borrow().leader.is_none() => {
+                    "RAFT NO LEADER".to_owned()
+                }
                 Err(status) => format!("RANGE ERROR:{}", status.message),
             },
         };
-        let status = if reason.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-        respond(status, JSON, format!(r#"{{"health":"{}","reason":"{reason}"}}"#, reason.is_empty()))
+        let status =
+            if reason.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+        respond(
+            status,
+            JSON,
+            format!(r#"{{"health":"{}","reason":"{reason}"}}"#, reason.is_empty()),
+        )
     }
 
     async fn probe_response(&self, checks: &[&str], is_verbose: bool) -> Response<Body> {
@@ -76,7 +87,10 @@ impl EtcdApi {
         for check in checks {
             let failure = self.failure(check).await;
             has_failed |= failure.is_some();
-            report += &failure.map_or_else(|| format!("[+]{check} ok\n"), |why| format!("[-]{check} failed: {why}\n"));
+            report += &failure.map_or_else(
+                || format!("[+]{check} ok\n"),
+                |why| format!("[-]{check} failed: {why}\n"),
+            );
         }
         if has_failed {
             return respond(StatusCode::SERVICE_UNAVAILABLE, TEXT, report);
@@ -88,19 +102,25 @@ impl EtcdApi {
     async fn failure(&self, check: &str) -> Option<Cow<'static, str>> {
         match check {
             "data_corruption" => {
-                let is_corrupt = self.alarms().iter().any(|alarm| alarm.alarm() == AlarmType::Corrupt);
+                let is_corrupt =
+                    self.alarms().iter().any(|alarm| alarm.alarm() == AlarmType::Corrupt);
                 is_corrupt.then_some("alarm activated: CORRUPT".into())
             }
             // Read replicas and waiting masters serve every call, and are not etcd's learners.
             "non_learner" => {
                 let status = self.store_status().borrow().clone();
-                let is_learner =
-                    status.members.iter().any(|member| member.id == status.id && member.kind == MemberKind::Standby);
+                let is_learner = status
+                    .members
+                    .iter()
+                    .any(|member| member.id == status.id && member.kind == MemberKind::Standby);
                 is_learner.then_some("not supported for learner".into())
             }
-            read => {
-                Some(self.latest(read == "serializable_read", Instant::now() + HEALTH_TIMEOUT).await.err()?.message)
-            }
+            read => Some(
+                self.latest(read == "serializable_read", Instant::now() + HEALTH_TIMEOUT)
+                    .await
+                    .err()?
+                    .message,
+            ),
         }
     }
 
@@ -111,35 +131,72 @@ impl EtcdApi {
         let watches = &self.hub.counts;
         let mut page = MetricsPage::default();
         let mut gauge = |name, help, value| page.gauge(name, help, value);
-        gauge("etcd_server_has_leader", "Whether a leader is seen.", u64::from(status.leader.is_some()));
+        gauge(
+            "etcd_server_has_leader",
+            "Whether a leader is seen.",
+            u64::from(status.leader.is_some()),
+        );
         gauge("etcd_server_is_leader", "Whether this member leads.", u64::from(status.leads));
-        gauge("etcd_server_proposals_applied_total", "The log index applied here.", status.applied_index);
+        gauge(
+            "etcd_server_proposals_applied_total",
+            "The log index applied here.",
+            status.applied_index,
+        );
         gauge("etcd_debugging_mvcc_current_revision", "The revision.", state.revision());
         gauge("etcd_debugging_mvcc_compact_revision", "The floor of history.", state.compacted());
         gauge("etcd_debugging_lease_count", "Leases.", state.leases().len() as u64);
-        gauge("etcd_debugging_mvcc_watcher_total", "Watches.", watches.watches.load(Ordering::Relaxed));
+        gauge(
+            "etcd_debugging_mvcc_watcher_total",
+            "Watches.",
+            watches.watches.load(Ordering::Relaxed),
+        );
         gauge("etcd_debugging_mvcc_slow_watcher_total", "Watches behind.", self.hub.unsynced());
         let lag = self.hub.lag(state.revision());
-        gauge("trireme_etcd_watch_lag_revisions", "Revisions that the slowest watch was not given yet.", lag);
-        gauge("etcd_debugging_mvcc_watch_stream_total", "Watch streams.", watches.streams.load(Ordering::Relaxed));
+        gauge(
+            "trireme_etcd_watch_lag_revisions",
+            "Revisions that the slowest watch was not given yet.",
+            lag,
+        );
+        gauge(
+            "etcd_debugging_mvcc_watch_stream_total",
+            "Watch streams.",
+            watches.streams.load(Ordering::Relaxed),
+        );
         gauge(
             "etcd_debugging_mvcc_keys_total",
             "Keys.",
             (state.count(b"") - usize::from(state.get(RESERVED_KEY).is_some())) as u64,
         );
-        gauge("etcd_server_is_learner", "Whether this member does not vote.", u64::from(self.status().is_learner));
+        gauge(
+            "etcd_server_is_learner",
+            "Whether this member does not vote.",
+            u64::from(self.status().is_learner),
+        );
         let size = self.database_bytes();
         gauge("etcd_mvcc_db_total_size_in_bytes", "Bytes that count towards the quota.", size);
-        gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes that count towards the quota.", size);
-        gauge("etcd_server_quota_backend_bytes", "The quota, or else the memory budget.", self.quota_bytes());
+        gauge(
+            "etcd_mvcc_db_total_size_in_use_in_bytes",
+            "Bytes that count towards the quota.",
+            size,
+        );
+        gauge(
+            "etcd_server_quota_backend_bytes",
+            "The quota, or else the memory budget.",
+            self.quota_bytes(),
+        );
         page.family("etcd_server_version", "gauge", "The API's version.")
             .sample(&format!("server_version=\"{API_VERSION}\""), 1);
         page.family("etcd_cluster_version", "gauge", "The cluster's version.")
             .sample(&format!("cluster_version=\"{}\"", CLUSTER_VERSION.trim_end_matches(".0")), 1);
         page.family("etcd_server_id", "gauge", "This member's id.")
             .sample(&format!("server_id=\"{:x}\"", status.id), 1);
-        let [received, sent] = [&self.traffic.received, &self.traffic.sent].map(|bytes| bytes.load(Ordering::Relaxed));
-        page.counter("etcd_network_client_grpc_received_bytes_total", "Bytes from clients.", received);
+        let [received, sent] =
+            [&self.traffic.received, &self.traffic.sent].map(|bytes| bytes.load(Ordering::Relaxed));
+        page.counter(
+            "etcd_network_client_grpc_received_bytes_total",
+            "Bytes from clients.",
+            received,
+        );
         page.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes to clients.", sent);
         self.calls.write(&mut page);
         self.member.write_metrics(&mut page);

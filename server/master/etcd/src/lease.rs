@@ -55,7 +55,8 @@ impl EtcdApi {
                 Ok(Outcome::LeaseGranted { revision, .. }) => {
                     let header = Some(self.header(revision));
                     let is_late = proposed.elapsed() > LEASE_MARGIN;
-                    let ttl = if is_late { self.renew_late_grant(id, deadline).await? } else { ttl };
+                    let ttl =
+                        if is_late { self.renew_late_grant(id, deadline).await? } else { ttl };
                     return Ok(pb::LeaseGrantResponse { header, id, ttl, error: String::new() });
                 }
                 Ok(other) => {
@@ -83,7 +84,8 @@ impl EtcdApi {
         request: pb::LeaseRevokeRequest,
         deadline: Instant,
     ) -> Result<pb::LeaseRevokeResponse, Status> {
-        let revision = match self.propose(Command::LeaseRevoke { id: request.id }, deadline).await? {
+        let revision = match self.propose(Command::LeaseRevoke { id: request.id }, deadline).await?
+        {
             Outcome::LeaseEnded { revision, .. } => revision,
             _ => self.store.snapshot().revision(),
         };
@@ -99,15 +101,30 @@ impl EtcdApi {
         let time = self.store.lease_times(vec![request.id], deadline).await?.pop().flatten();
         let header = Some(self.header(state.revision()));
         let Some(time) = time else {
-            return Ok(pb::LeaseTimeToLiveResponse { header, id: request.id, ttl: -1, ..Default::default() });
+            return Ok(pb::LeaseTimeToLiveResponse {
+                header,
+                id: request.id,
+                ttl: -1,
+                ..Default::default()
+            });
         };
-        let keys = if request.keys { state.attached(request.id).cloned().collect() } else { Vec::new() };
+        let keys =
+            if request.keys { state.attached(request.id).cloned().collect() } else { Vec::new() };
         let ttl = signed(time.left.as_secs());
-        Ok(pb::LeaseTimeToLiveResponse { header, id: request.id, ttl, granted_ttl: time.granted_s, keys })
+        Ok(pb::LeaseTimeToLiveResponse {
+            header,
+            id: request.id,
+            ttl,
+            granted_ttl: time.granted_s,
+            keys,
+        })
     }
 
     /// Lists leases in the order of their expiry.
-    pub(crate) async fn lease_leases(&self, deadline: Instant) -> Result<pb::LeaseLeasesResponse, Status> {
+    pub(crate) async fn lease_leases(
+        &self,
+        deadline: Instant,
+    ) -> Result<pb::LeaseLeasesResponse, Status> {
         let state = self.latest(false, deadline).await?;
         let ids: Vec<i64> = state.leases().keys().copied().collect();
         let times = self.store.lease_times(ids.clone(), deadline).await?;
@@ -170,7 +187,9 @@ where
                 match self.requests.poll_next::<pb::LeaseKeepAliveRequest>(cx) {
                     Poll::Pending if ids.is_empty() => return Poll::Pending,
                     Poll::Pending => break false,
-                    Poll::Ready(Some(Ok(request))) if ids.len() < RENEWALS_MAX => ids.push(request.id),
+                    Poll::Ready(Some(Ok(request))) if ids.len() < RENEWALS_MAX => {
+                        ids.push(request.id)
+                    }
                     Poll::Ready(Some(Ok(request))) => {
                         ids.push(request.id);
                         break false;
@@ -182,12 +201,22 @@ where
             if ended && ids.is_empty() {
                 return Poll::Ready(None);
             }
-            self.renewal = Some(Box::pin(renew(self.api.clone(), ids, self.needs_leader, self.caller.clone())));
+            self.renewal = Some(Box::pin(renew(
+                self.api.clone(),
+                ids,
+                self.needs_leader,
+                self.caller.clone(),
+            )));
         }
     }
 }
 
-async fn renew(api: Arc<EtcdApi>, ids: Vec<i64>, needs_leader: bool, caller: Caller) -> Result<Bytes, Status> {
+async fn renew(
+    api: Arc<EtcdApi>,
+    ids: Vec<i64>,
+    needs_leader: bool,
+    caller: Caller,
+) -> Result<Bytes, Status> {
     if needs_leader && !api.store_status().borrow().ready {
         return Err(Status::NO_LEADER);
     }
@@ -200,7 +229,9 @@ async fn renew(api: Arc<EtcdApi>, ids: Vec<i64>, needs_leader: bool, caller: Cal
     let header = api.current_header();
     let times = match api.store.lease_keep_alive(ids.clone(), deadline(None)).await {
         Ok(times) => times,
-        Err(ReadError::Compacted { .. } | ReadError::DeadlineExceeded { .. }) => return Err(Status::TIMEOUT),
+        Err(ReadError::Compacted { .. } | ReadError::DeadlineExceeded { .. }) => {
+            return Err(Status::TIMEOUT);
+        }
         Err(error) => return Err(error.into()),
     };
     let mut out = BytesMut::new();

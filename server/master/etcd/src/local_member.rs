@@ -48,7 +48,12 @@ pub trait Membership: Send + Sync {
     ///
     /// # Errors
     /// As etcd: the address is taken, the cluster is not healthy enough.
-    fn add(&self, peer_address: String, learner: bool, deadline: Instant) -> BoxFuture<'_, Result<u64, Status>>;
+    fn add(
+        &self,
+        peer_address: String,
+        learner: bool,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<u64, Status>>;
 
     /// Removes a member.
     ///
@@ -66,5 +71,10 @@ pub trait Membership: Send + Sync {
     ///
     /// # Errors
     /// As etcd: no such member, or the address is taken.
-    fn update(&self, id: u64, peer_address: String, deadline: Instant) -> BoxFuture<'_, Result<(), Status>>;
+    fn update(
+        &self,
+        id: u64,
+        peer_address: String,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<(), Status>>;
 }

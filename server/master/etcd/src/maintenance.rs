@@ -21,8 +21,9 @@ impl EtcdApi {
         };
         // etcd's text of an alarm, with its trailing blank.
         let raised = self.alarms().into_iter();
-        errors
-            .extend(raised.map(|alarm| format!("memberID:{} alarm:{} ", alarm.member_id, alarm.alarm().as_str_name())));
+        errors.extend(raised.map(|alarm| {
+            format!("memberID:{} alarm:{} ", alarm.member_id, alarm.alarm().as_str_name())
+        }));
         pb::StatusResponse {
             header: Some(self.current_header()),
             version: API_VERSION.to_owned(),
@@ -44,7 +45,10 @@ impl EtcdApi {
     /// The state hash, which includes leases.
     pub(crate) fn hash(&self) -> pb::HashResponse {
         let state = self.store.snapshot();
-        pb::HashResponse { header: Some(self.header(state.revision())), hash: fold_hash(state.hash()) }
+        pb::HashResponse {
+            header: Some(self.header(state.revision())),
+            hash: fold_hash(state.hash()),
+        }
     }
 
     /// A hash of the keyspace at a revision: equal on all members, also after different compactions.
@@ -60,7 +64,8 @@ impl EtcdApi {
             Ok(revision) => revision,
         };
         let compacted = latest.compacted();
-        let (state, _room) = self.state_at(&latest, PastRead::of(KeyRange::ALL, revision), None, deadline).await?;
+        let (state, _room) =
+            self.state_at(&latest, PastRead::of(KeyRange::ALL, revision), None, deadline).await?;
         Ok(pb::HashKvResponse {
             header: Some(self.header(current)),
             hash: keyspace_hash(state.snapshot).await?,
@@ -88,7 +93,10 @@ impl EtcdApi {
     }
 
     /// Validates a downgrade as etcd does, and refuses it: there is only one version.
-    pub(crate) fn downgrade(&self, request: &pb::DowngradeRequest) -> Result<pb::DowngradeResponse, Status> {
+    pub(crate) fn downgrade(
+        &self,
+        request: &pb::DowngradeRequest,
+    ) -> Result<pb::DowngradeResponse, Status> {
         match request.action() {
             DowngradeAction::Cancel => Err(Status::NO_DOWNGRADE),
             DowngradeAction::Validate | DowngradeAction::Enable => {
@@ -109,7 +117,9 @@ async fn keyspace_hash(state: Snapshot) -> Result<u32, Status> {
         let digests = state.between(&everything).map(|entry| entry.digest);
         fold_hash(digests.fold(0_u128, u128::wrapping_add))
     };
-    tokio::task::spawn_blocking(sum).await.map_err(|e| Status::new(Code::Internal, format!("etcdserver: {e}")))
+    tokio::task::spawn_blocking(sum)
+        .await
+        .map_err(|e| Status::new(Code::Internal, format!("etcdserver: {e}")))
 }
 
 /// Never 0, which the gateway's JSON would omit.

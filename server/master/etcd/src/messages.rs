@@ -53,18 +53,29 @@ impl<'a> WireKeyValue<'a> {
 
     pub(crate) fn of(entry: &'a Entry, form: KeyValueForm) -> Self {
         let value_len = if form == KeyValueForm::Whole { entry.value_len() } else { 0 };
-        let lease = if form == KeyValueForm::WithoutValueAndLease { 0 } else { entry.lease.cast_unsigned() };
-        let numbers = [(2, entry.create_revision), (3, entry.mod_revision), (4, entry.version), (6, lease)];
+        let lease = if form == KeyValueForm::WithoutValueAndLease {
+            0
+        } else {
+            entry.lease.cast_unsigned()
+        };
+        let numbers =
+            [(2, entry.create_revision), (3, entry.mod_revision), (4, entry.version), (6, lease)];
         Self { entry, value_len, numbers }
     }
 
     fn deleted(event: &'a Event) -> Self {
-        Self { entry: &event.entry, value_len: 0, numbers: [(2, 0), (3, event.revision), (4, 0), (6, 0)] }
+        Self {
+            entry: &event.entry,
+            value_len: 0,
+            numbers: [(2, 0), (3, event.revision), (4, 0), (6, 0)],
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
         let value = if self.value_len == 0 { 0 } else { field_len(Self::VALUE, self.value_len) };
-        field_len(Self::KEY, self.entry.key.len()) + value + self.numbers.into_iter().map(number_len).sum::<usize>()
+        field_len(Self::KEY, self.entry.key.len())
+            + value
+            + self.numbers.into_iter().map(number_len).sum::<usize>()
     }
 
     /// Writes it as a field.
@@ -101,7 +112,8 @@ impl<'a> WireEvent<'a> {
     }
 
     pub(crate) fn len(&self) -> usize {
-        let previous = self.previous.as_ref().map_or(0, |previous| field_len(Self::PREVIOUS, previous.len()));
+        let previous =
+            self.previous.as_ref().map_or(0, |previous| field_len(Self::PREVIOUS, previous.len()));
         number_len(self.r#type) + field_len(Self::CURRENT, self.current.len()) + previous
     }
 

@@ -82,11 +82,16 @@ mod tests {
             (Change::Remove(3), 3, 2, [true, true]),
             (Change::Remove(9), 3, 2, [true, true]),
         ] {
-            let voters: Vec<_> = (1..=count).map(|id| VoterHealth { id, is_alive: id <= alive }).collect();
+            let voters: Vec<_> =
+                (1..=count).map(|id| VoterHealth { id, is_alive: id <= alive }).collect();
             let check = ReconfigCheck::start(status.subscribe());
             for is_permitted in expected {
                 tokio::time::sleep(Duration::from_secs(4)).await;
-                assert_eq!(check.permit(change, &voters).is_ok(), is_permitted, "{change:?} {voters:?}");
+                assert_eq!(
+                    check.permit(change, &voters).is_ok(),
+                    is_permitted,
+                    "{change:?} {voters:?}"
+                );
             }
         }
     }

@@ -61,9 +61,14 @@ pub fn replay(state: &mut State, entries: &[Entry]) -> Result<Vec<Version>, Repl
     let mut versions = Vec::new();
     let users = Arc::new(read_users(&state.snapshot()).map_err(|_| ReplayError::Users)?);
     for (entry, sequence) in entries.iter().zip(1..) {
-        let commands = commands(entry, &users, &state.snapshot()).ok_or(ReplayError::Entry(entry.index))?;
+        let commands =
+            commands(entry, &users, &state.snapshot()).ok_or(ReplayError::Entry(entry.index))?;
         for command in commands {
-            let sequenced = SequencedCommand { id: CommandId { boot: 1, sequence }, low_water: sequence - 1, command };
+            let sequenced = SequencedCommand {
+                id: CommandId { boot: 1, sequence },
+                low_water: sequence - 1,
+                command,
+            };
             let applied = state.apply(&[sequenced]);
             // etcd has changed a key twice in one revision, which the store cannot.
             if matches!(applied.outcomes[..], [Outcome::Refused(Refusal::DuplicateKey)]) {
@@ -81,7 +86,9 @@ pub fn replay(state: &mut State, entries: &[Entry]) -> Result<Vec<Version>, Repl
 /// Those of [`replay`] that do not depend on the keys.
 pub fn check_replay(state: &Snapshot, entries: &[Entry]) -> Result<(), ReplayError> {
     let users = Arc::new(read_users(state).map_err(|_| ReplayError::Users)?);
-    entries.iter().try_for_each(|entry| commands(entry, &users, state).map(drop).ok_or(ReplayError::Entry(entry.index)))
+    entries.iter().try_for_each(|entry| {
+        commands(entry, &users, state).map(drop).ok_or(ReplayError::Entry(entry.index))
+    })
 }
 
 /// The command of an entry, if it has an effect; `None` when that is not certain.
@@ -90,7 +97,9 @@ fn commands(entry: &Entry, users: &Arc<Store>, state: &Snapshot) -> Option<Vec<C
         return None;
     }
     let fields = fields(&entry.data)?;
-    let Some(&(kind, request)) = fields.iter().find(|(tag, _)| *tag != HEADER) else { return Some(Vec::new()) };
+    let Some(&(kind, request)) = fields.iter().find(|(tag, _)| *tag != HEADER) else {
+        return Some(Vec::new());
+    };
     let access = || {
         if !users.enabled {
             return Some(Access::Everything);
@@ -105,8 +114,12 @@ fn commands(entry: &Entry, users: &Arc<Store>, state: &Snapshot) -> Option<Vec<C
         access()?.txn(&request, state).ok()?;
         Some(vec![Command::EtcdTxn(requests::txn(&request, &|| state.compacted() > 0).ok()?)])
     };
-    let single =
-        |request| txn(pb::TxnRequest { success: vec![pb::RequestOp { request: Some(request) }], ..Default::default() });
+    let single = |request| {
+        txn(pb::TxnRequest {
+            success: vec![pb::RequestOp { request: Some(request) }],
+            ..Default::default()
+        })
+    };
     match kind {
         PUT => single(Request::RequestPut(Message::decode(request).ok()?)),
         DELETE => single(Request::RequestDeleteRange(Message::decode(request).ok()?)),
@@ -116,14 +129,16 @@ fn commands(entry: &Entry, users: &Arc<Store>, state: &Snapshot) -> Option<Vec<C
         }]),
         GRANT => {
             let pb::LeaseGrantRequest { id, ttl } = Message::decode(request).ok()?;
-            (ttl <= TTL_MAX_S).then(|| vec![Command::LeaseGrantSigned { id, ttl_s: ttl.max(TTL_MIN_S) }])
+            (ttl <= TTL_MAX_S)
+                .then(|| vec![Command::LeaseGrantSigned { id, ttl_s: ttl.max(TTL_MIN_S) }])
         }
         REVOKE => {
             let pb::LeaseRevokeRequest { id } = Message::decode(request).ok()?;
             access()?.lease(id, state, Type::Write).ok()?;
             Some(vec![Command::LeaseRevoke { id }])
         }
-        ALARM => (pb::AlarmRequest::decode(request).ok()?.action() != pb::alarm_request::AlarmAction::Activate)
+        ALARM => (pb::AlarmRequest::decode(request).ok()?.action()
+            != pb::alarm_request::AlarmAction::Activate)
             .then(Vec::new),
         AUTH_ENABLE => users.enabled.then(Vec::new),
         _ => WITHOUT_EFFECT.contains(&kind).then(Vec::new),
@@ -138,7 +153,9 @@ fn fields(mut message: &[u8]) -> Option<Vec<(u32, &[u8])>> {
         let number = decode_varint(&mut message).ok()?;
         match wire_type {
             WireType::Varint => {}
-            WireType::LengthDelimited => fields.push((tag, message.split_off(..usize::try_from(number).ok()?)?)),
+            WireType::LengthDelimited => {
+                fields.push((tag, message.split_off(..usize::try_from(number).ok()?)?))
+            }
             _ => return None,
         }
     }
@@ -153,9 +170,17 @@ mod tests {
 
     #[test]
     fn only_entries_with_a_certain_outcome_are_replayed() {
-        let user = |name: &'static str| User { name: name.into(), roles: vec![name.to_owned()], ..User::default() };
-        let users =
-            Arc::new(Store { enabled: true, revision: 5, users: vec![user("app"), user("root")], ..Store::default() });
+        let user = |name: &'static str| User {
+            name: name.into(),
+            roles: vec![name.to_owned()],
+            ..User::default()
+        };
+        let users = Arc::new(Store {
+            enabled: true,
+            revision: 5,
+            users: vec![user("app"), user("root")],
+            ..Store::default()
+        });
         let count = |kind, user: &str, auth_revision| {
             let mut data = Vec::new();
             prost::encoding::message::encode(
@@ -163,8 +188,13 @@ mod tests {
                 &pb::PutRequest { key: "k".into(), ..Default::default() },
                 &mut data,
             );
-            prost::encoding::message::encode(HEADER, &Header { user: user.to_owned(), auth_revision }, &mut data);
-            commands(&Entry { data, ..Entry::default() }, &users, &Snapshot::default()).map(|found| found.len())
+            prost::encoding::message::encode(
+                HEADER,
+                &Header { user: user.to_owned(), auth_revision },
+                &mut data,
+            );
+            commands(&Entry { data, ..Entry::default() }, &users, &Snapshot::default())
+                .map(|found| found.len())
         };
         assert_eq!(count(PUT, "root", 5), Some(1));
         assert_eq!(count(PUT, "root", 4), None);

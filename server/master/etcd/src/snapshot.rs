@@ -64,7 +64,8 @@ impl FrameStream for SnapshotStream {
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
         let Some(SnapshotChunk { blob, remaining }) = ready!(self.receive.poll_recv(cx)) else {
             // The client must not take an incomplete file for a complete one.
-            let broken = || Err(Status::new(Code::Internal, "etcdserver: the snapshot was interrupted"));
+            let broken =
+                || Err(Status::new(Code::Internal, "etcdserver: the snapshot was interrupted"));
             return Poll::Ready((!self.complete).then(broken));
         };
         self.complete = remaining == 0;

@@ -127,7 +127,9 @@ impl From<NoRoom> for Status {
     fn from(refusal: NoRoom) -> Self {
         match refusal {
             NoRoom::Busy => Self::TOO_MANY_REQUESTS,
-            NoRoom::TooLarge => Self::new(Code::ResourceExhausted, format!("etcdserver: {refusal}")),
+            NoRoom::TooLarge => {
+                Self::new(Code::ResourceExhausted, format!("etcdserver: {refusal}"))
+            }
         }
     }
 }
@@ -175,7 +177,9 @@ impl From<&Refusal> for Status {
             Refusal::DuplicateKey => Self::DUPLICATE_KEY,
             Refusal::FutureRevision { .. } => Self::FUTURE_REVISION,
             Refusal::CompactedRevision { .. } => Self::COMPACTED,
-            Refusal::BadCompaction { requested, current, .. } if requested > current => Self::FUTURE_REVISION,
+            Refusal::BadCompaction { requested, current, .. } if requested > current => {
+                Self::FUTURE_REVISION
+            }
             Refusal::BadCompaction { .. } => Self::COMPACTED,
             // A timeout has the same meaning: the write may have been applied.
             Refusal::OutcomeUnknown => Self::TIMEOUT,
@@ -207,14 +211,28 @@ mod tests {
         let write = |error: ProposeError, expected| check(error.into(), expected, true, false);
         write(ProposeError::NotApplied(Rejection::DeadlineExceeded), Status::TIMEOUT);
         write(ProposeError::NotApplied(Rejection::Stopping(why())), Status::STOPPED);
-        write(ProposeError::NotApplied(Rejection::ReadOnly(refusal(RefusalReason::NoSpace))), Status::NO_SPACE);
-        write(ProposeError::NotApplied(Rejection::ReadOnly(refusal(RefusalReason::Diverged))), Status::CORRUPT);
-        write(ProposeError::NotApplied(Rejection::TooLarge { bytes: 2, limit: 1 }), Status::REQUEST_TOO_LARGE);
+        write(
+            ProposeError::NotApplied(Rejection::ReadOnly(refusal(RefusalReason::NoSpace))),
+            Status::NO_SPACE,
+        );
+        write(
+            ProposeError::NotApplied(Rejection::ReadOnly(refusal(RefusalReason::Diverged))),
+            Status::CORRUPT,
+        );
+        write(
+            ProposeError::NotApplied(Rejection::TooLarge { bytes: 2, limit: 1 }),
+            Status::REQUEST_TOO_LARGE,
+        );
         write(ProposeError::OutcomeUnknown(Interruption::DeadlineExceeded), Status::TIMEOUT);
         write(ProposeError::OutcomeUnknown(Interruption::Stopping(why())), Status::STOPPED);
         check((&Refusal::OutcomeUnknown).into(), Status::TIMEOUT, true, false);
         check(ReadError::DeadlineExceeded { current: 4 }.into(), Status::TIMEOUT, false, true);
         check(ReadError::Stopping(why()).into(), Status::STOPPED, false, true);
-        check(ReadError::Compacted { requested: 1, floor: 4 }.into(), Status::COMPACTED, false, false);
+        check(
+            ReadError::Compacted { requested: 1, floor: 4 }.into(),
+            Status::COMPACTED,
+            false,
+            false,
+        );
     }
 }

@@ -35,9 +35,15 @@ pub struct Client(pub Router);
 impl Client {
     /// The answer; `None` for 404.
     pub async fn call(&self, method: Method, path: &str, body: &Value) -> Result<Option<Value>> {
-        let media_type = if method == Method::PATCH { "application/apply-patch+yaml" } else { "application/json" };
-        let request = Request::builder().method(method).uri(path).header("content-type", media_type);
-        let request = request.extension(Identity::new(format!("system:{NAME}"), vec!["system:masters".to_owned()]));
+        let media_type = if method == Method::PATCH {
+            "application/apply-patch+yaml"
+        } else {
+            "application/json"
+        };
+        let request =
+            Request::builder().method(method).uri(path).header("content-type", media_type);
+        let request = request
+            .extension(Identity::new(format!("system:{NAME}"), vec!["system:masters".to_owned()]));
         let body = if body.is_null() { Body::empty() } else { body.to_string().into() };
         let response = self.0.clone().oneshot(request.body(body)?).await?;
         let status = response.status();
@@ -62,11 +68,17 @@ impl Client {
     /// Server-side apply, which takes fields over from other managers.
     pub async fn apply(&self, object: &Value) -> Result<Applied> {
         let version = object["apiVersion"].as_str().unwrap_or_default();
-        let path = self.path_of(object).await?.with_context(|| format!("the cluster has no such kind in {version}"))?;
+        let path = self
+            .path_of(object)
+            .await?
+            .with_context(|| format!("the cluster has no such kind in {version}"))?;
         let query = format!("{path}?fieldManager={NAME}&force=true&fieldValidation=Strict");
         let mut marked = PartialObjectMetadata::from_json(object.clone());
         fill!(marked, metadata: { annotations: { MARK => "true" } });
-        let stored = self.call(Method::PATCH, &query, marked.json()).await?.context("its namespace does not exist")?;
+        let stored = self
+            .call(Method::PATCH, &query, marked.json())
+            .await?
+            .context("its namespace does not exist")?;
         Ok(Applied {
             path,
             uid: stored["metadata"]["uid"].as_str().unwrap_or_default().to_owned(),
@@ -79,16 +91,28 @@ impl Client {
         let segment = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let (version, metadata) = (text(&object["apiVersion"]), &object["metadata"]);
-        let is_plain = version.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"./-".contains(&byte));
-        let root = if version.contains('/') { format!("/apis/{version}") } else { format!("/api/{version}") };
-        let discovery = if is_plain { self.get(&root).await?.unwrap_or_default() } else { Value::Null };
+        let is_plain =
+            version.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"./-".contains(&byte));
+        let root = if version.contains('/') {
+            format!("/apis/{version}")
+        } else {
+            format!("/api/{version}")
+        };
+        let discovery =
+            if is_plain { self.get(&root).await?.unwrap_or_default() } else { Value::Null };
         let resources = discovery["resources"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let resource = resources.iter().find(|it| it["kind"] == object["kind"] && !text(&it["name"]).contains('/'));
+        let resource = resources
+            .iter()
+            .find(|it| it["kind"] == object["kind"] && !text(&it["name"]).contains('/'));
         let Some(resource) = resource else { return Ok(None) };
         let scope = match metadata["namespace"].as_str().filter(|namespace| !namespace.is_empty()) {
             _ if resource["namespaced"] != true => String::new(),
             namespace => format!("/namespaces/{}", segment(namespace.unwrap_or("default"))),
         };
-        Ok(Some(format!("{root}{scope}/{}/{}", text(&resource["name"]), segment(&text(&metadata["name"])))))
+        Ok(Some(format!(
+            "{root}{scope}/{}/{}",
+            text(&resource["name"]),
+            segment(&text(&metadata["name"]))
+        )))
     }
 }

@@ -20,7 +20,12 @@ pub fn list(directory: &Path) -> io::Result<Listing> {
     Ok(listing)
 }
 
-fn add_files(root: &Path, within: &Path, visited: &mut BTreeSet<PathBuf>, listing: &mut Listing) -> io::Result<()> {
+fn add_files(
+    root: &Path,
+    within: &Path,
+    visited: &mut BTreeSet<PathBuf>,
+    listing: &mut Listing,
+) -> io::Result<()> {
     // Links can form a cycle.
     if !visited.insert(root.join(within).canonicalize()?) {
         return Ok(());
@@ -38,7 +43,9 @@ fn add_files(root: &Path, within: &Path, visited: &mut BTreeSet<PathBuf>, listin
             if add_files(root, &path, visited, listing).is_err() {
                 listing.insert(path, None);
             }
-        } else if found.is_err() || [".yaml", ".yml", ".json"].iter().any(|ending| name.ends_with(ending)) {
+        } else if found.is_err()
+            || [".yaml", ".yml", ".json"].iter().any(|ending| name.ends_with(ending))
+        {
             // A link whose target is away may stand for a whole directory, whatever its name.
             listing.insert(path, found.and_then(|file| Ok((file.len(), file.modified()?))).ok());
         }
@@ -60,7 +67,8 @@ fn objects(file: &[u8]) -> Result<Vec<Value>> {
     let mut objects = Vec::new();
     for (line, document) in documents(&text) {
         let place = || format!("the document at line {line}");
-        let parsed = yaml::read(document.as_bytes(), PlainScalars::Typed).map_err(|why| anyhow!(why));
+        let parsed =
+            yaml::read(document.as_bytes(), PlainScalars::Typed).map_err(|why| anyhow!(why));
         let value = parsed.with_context(place)?.value;
         let is_list = value["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
         let items = match value["items"].as_array().filter(|_| is_list) {
@@ -69,7 +77,8 @@ fn objects(file: &[u8]) -> Result<Vec<Value>> {
             None => vec![value],
         };
         for object in items {
-            let is_named = [&object["apiVersion"], &object["kind"], &object["metadata"]["name"]].map(Value::as_str);
+            let is_named = [&object["apiVersion"], &object["kind"], &object["metadata"]["name"]]
+                .map(Value::as_str);
             let is_named = is_named.iter().all(|text| text.is_some_and(|text| !text.is_empty()));
             ensure!(is_named, "{} lacks apiVersion, kind or metadata.name", place());
             objects.push(object);
@@ -82,7 +91,10 @@ fn objects(file: &[u8]) -> Result<Vec<Value>> {
 fn documents(text: &str) -> Vec<(usize, String)> {
     let mut documents = vec![(1, String::new())];
     for (index, line) in text.split_inclusive('\n').enumerate() {
-        if line.strip_prefix("---").is_some_and(|rest| rest.is_empty() || rest.starts_with(char::is_whitespace)) {
+        if line
+            .strip_prefix("---")
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with(char::is_whitespace))
+        {
             documents.push((index + 1, String::new()));
         }
         if let Some((_, document)) = documents.last_mut() {
@@ -98,12 +110,17 @@ mod tests {
 
     fn names(text: &str) -> Result<String> {
         let objects = objects(text.as_bytes())?;
-        Ok(objects.iter().filter_map(|object| object["metadata"]["name"].as_str()).collect::<Vec<_>>().join(" "))
+        Ok(objects
+            .iter()
+            .filter_map(|object| object["metadata"]["name"].as_str())
+            .collect::<Vec<_>>()
+            .join(" "))
     }
 
     #[test]
     fn documents_and_lists_give_their_objects() {
-        let [a, b] = ["a", "b"].map(|name| format!("{{apiVersion: v1, kind: Secret, metadata: {{name: {name}}}}}"));
+        let [a, b] = ["a", "b"]
+            .map(|name| format!("{{apiVersion: v1, kind: Secret, metadata: {{name: {name}}}}}"));
         for (text, expected) in [
             (format!("---\n{a}\n--- # next\n{b}\n---\n"), "a b"),
             (format!("\u{feff}{a}\r\n---\r\n{b}"), "a b"),

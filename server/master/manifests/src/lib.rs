@@ -29,7 +29,8 @@ const LOOK_PERIOD: Duration = Duration::from_secs(2);
 const APPLY_PERIOD: Duration = Duration::from_secs(60);
 /// A read that takes longer is logged: even a slow disk has answered by then.
 const SLOW_READ: Duration = Duration::from_secs(30);
-const INVENTORIES: &str = "/api/v1/namespaces/kube-system/configmaps?labelSelector=trireme.io/manifests";
+const INVENTORIES: &str =
+    "/api/v1/namespaces/kube-system/configmaps?labelSelector=trireme.io/manifests";
 
 /// When each object that is in no file is to be pruned, by uid. A round with errors starts the delays again.
 type Missing = BTreeMap<String, Instant>;
@@ -52,11 +53,13 @@ fn inventory_name(master: &str) -> String {
 pub fn run(api: Router, master: Master, directory: PathBuf) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let client = Client(api);
-        let (mut seen, mut reported, mut pause, mut due) = (None, Vec::new(), LOOK_PERIOD, Instant::now());
+        let (mut seen, mut reported, mut pause, mut due) =
+            (None, Vec::new(), LOOK_PERIOD, Instant::now());
         let mut missing = Missing::new();
         loop {
             sleep(LOOK_PERIOD).await;
-            let listing = read_directory(&directory, files::list).await.and_then(|listed| Ok(listed?));
+            let listing =
+                read_directory(&directory, files::list).await.and_then(|listed| Ok(listed?));
             let listing = listing.with_context(|| format!("reading {}", directory.display()));
             if listing.as_ref().ok() != seen.as_ref() {
                 (seen, pause) = (listing.as_ref().ok().cloned(), LOOK_PERIOD);
@@ -64,10 +67,15 @@ pub fn run(api: Router, master: Master, directory: PathBuf) -> BoxFuture<'static
                 continue;
             }
             let missing_before = std::mem::take(&mut missing);
-            let round =
-                async { reconcile(&client, &master, &directory, &listing?, &missing_before, &mut missing).await };
+            let round = async {
+                reconcile(&client, &master, &directory, &listing?, &missing_before, &mut missing)
+                    .await
+            };
             let errors = round.await.unwrap_or_else(|error| vec![format!("{error:#}")]);
-            errors.iter().filter(|error| !reported.contains(*error)).for_each(|error| tracing::warn!("{error}"));
+            errors
+                .iter()
+                .filter(|error| !reported.contains(*error))
+                .for_each(|error| tracing::warn!("{error}"));
             // A kind that a CRD of the same round defines is served a moment later.
             due = Instant::now() + if errors.is_empty() { APPLY_PERIOD } else { pause };
             due = missing.values().copied().fold(due, Instant::min);
@@ -86,7 +94,10 @@ async fn read_directory<T: Send + 'static>(
     if let Ok(outcome) = timeout(SLOW_READ, &mut reading).await {
         return Ok(outcome?);
     }
-    tracing::warn!("a read in {} hangs, so no manifest is applied: check the disks there", directory.display());
+    tracing::warn!(
+        "a read in {} hangs, so no manifest is applied: check the disks there",
+        directory.display()
+    );
     Ok(reading.await?)
 }
 
@@ -102,24 +113,31 @@ async fn reconcile(
     let all = client.get(INVENTORIES).await?.unwrap_or_default();
     let all = all["items"].as_array().map(Vec::as_slice).unwrap_or_default();
     let (name, members) = (inventory_name(&master.name), (master.members)());
-    let (mut own, mut others): (Vec<&Value>, Vec<&Value>) = all.iter().partition(|it| it["metadata"]["name"] == name);
+    let (mut own, mut others): (Vec<&Value>, Vec<&Value>) =
+        all.iter().partition(|it| it["metadata"]["name"] == name);
     own.retain(|it| it["data"]["birth"] == master.birth);
-    others.retain(|it| members.iter().any(|member| it["metadata"]["name"] == inventory_name(member)));
+    others
+        .retain(|it| members.iter().any(|member| it["metadata"]["name"] == inventory_name(member)));
     if own.is_empty() && listing.is_empty() {
         return Ok(Vec::new());
     }
     let read_at = Instant::now();
     let listing = Arc::new(listing.clone());
     let listed = listing.clone();
-    let (wanted, mut errors) = read_directory(directory, move |root| wanted_objects(root, &listed)).await?;
+    let (wanted, mut errors) =
+        read_directory(directory, move |root| wanted_objects(root, &listed)).await?;
     let mut applied = BTreeMap::new();
     for Definition { file, origin, object } in wanted {
         match client.apply(&object).await {
             Ok(found) => _ = applied.insert(found.uid.clone(), Applied { origin, ..found }),
-            Err(error) => errors.push(format!("{file}: {} {}: {error:#}", object["kind"], object["metadata"]["name"])),
+            Err(error) => errors.push(format!(
+                "{file}: {} {}: {error:#}",
+                object["kind"], object["metadata"]["name"]
+            )),
         }
     }
-    let (is_complete, foreign) = (errors.is_empty(), others.into_iter().flat_map(entries).collect::<Vec<_>>());
+    let (is_complete, foreign) =
+        (errors.is_empty(), others.into_iter().flat_map(entries).collect::<Vec<_>>());
     for earlier in own.into_iter().flat_map(entries) {
         if applied.contains_key(&earlier.uid) || foreign.iter().any(|it| it.uid == earlier.uid) {
             continue;
@@ -175,7 +193,9 @@ fn wanted_objects(directory: &Path, listing: &files::Listing) -> (Vec<Definition
         // Before the read: a disk that goes away after it must not leave the bare mount point as the origin.
         let origin = Origin::of(directory, Path::new(&file));
         let objects = files::read(&directory.join(path));
-        for object in objects.map_err(|error| errors.push(format!("{file}: {error:#}"))).unwrap_or_default() {
+        for object in
+            objects.map_err(|error| errors.push(format!("{file}: {error:#}"))).unwrap_or_default()
+        {
             let position = *positions.entry(identity(&object)).or_insert(wanted.len());
             let definition = Definition { file: file.clone(), origin: origin.clone(), object };
             match wanted.get_mut(position) {
@@ -184,17 +204,25 @@ fn wanted_objects(directory: &Path, listing: &files::Listing) -> (Vec<Definition
             }
         }
     }
-    wanted.sort_by_key(|it| it.object["kind"] != "Namespace" && it.object["kind"] != "CustomResourceDefinition");
+    wanted.sort_by_key(|it| {
+        it.object["kind"] != "Namespace" && it.object["kind"] != "CustomResourceDefinition"
+    });
     (wanted, errors)
 }
 
 fn identity(object: &Value) -> [String; 4] {
-    [&object["apiVersion"], &object["kind"], &object["metadata"]["namespace"], &object["metadata"]["name"]]
-        .map(Value::to_string)
+    [
+        &object["apiVersion"],
+        &object["kind"],
+        &object["metadata"]["namespace"],
+        &object["metadata"]["name"],
+    ]
+    .map(Value::to_string)
 }
 
 fn entries(inventory: &Value) -> Vec<Applied> {
-    api_json::from_slice(inventory["data"]["objects"].as_str().unwrap_or_default().as_bytes()).unwrap_or_default()
+    api_json::from_slice(inventory["data"]["objects"].as_str().unwrap_or_default().as_bytes())
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -212,7 +240,8 @@ mod tests {
         let pipe = directory.path().join("a.yaml");
         mkfifoat(CWD, &pipe, Mode::RWXU).unwrap();
         let api = Router::new().fallback(async || "{}");
-        let master = Master { name: "m1".to_owned(), birth: String::new(), members: Box::new(Vec::new) };
+        let master =
+            Master { name: "m1".to_owned(), birth: String::new(), members: Box::new(Vec::new) };
         tokio::spawn(run(api, master, directory.path().to_owned()));
 
         let other_task = tokio::task::spawn_blocking(move || {

@@ -34,8 +34,11 @@ impl Origin {
     pub fn of(root: &Path, file: &Path) -> Self {
         let directory = file.parent().unwrap_or(file);
         let devices = directory.ancestors().map(|parent| device(&root.join(parent))).collect();
-        let mount_points =
-            directory.ancestors().filter(|parent| is_mount_point(&root.join(parent))).map(Path::to_owned).collect();
+        let mount_points = directory
+            .ancestors()
+            .filter(|parent| is_mount_point(&root.join(parent)))
+            .map(Path::to_owned)
+            .collect();
         Self { directory: directory.display().to_string(), devices, mount_points }
     }
 
@@ -45,8 +48,10 @@ impl Origin {
             // Without a final slash, which would follow a link.
             let path: PathBuf = root.join(parent).components().collect();
             let is_empty = path.exists() && !listing.keys().any(|file| file.starts_with(parent));
-            let is_unmounted = self.mount_points.iter().any(|point| point == parent) && !is_mount_point(&path);
-            (is_empty && (path.is_symlink() || is_unmounted || device(&path) != *earlier)).then_some(path)
+            let is_unmounted =
+                self.mount_points.iter().any(|point| point == parent) && !is_mount_point(&path);
+            (is_empty && (path.is_symlink() || is_unmounted || device(&path) != *earlier))
+                .then_some(path)
         })
     }
 }

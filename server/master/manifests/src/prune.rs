@@ -29,7 +29,8 @@ pub async fn prune(client: &Client, Applied { path, uid, .. }: &Applied) -> Resu
         return Ok(());
     }
     let kind = stored["kind"].as_str().unwrap_or_default();
-    let is_protected = CONTAINERS.contains(&kind) || data_kinds::ALL.iter().any(|it| it.kind == kind);
+    let is_protected =
+        CONTAINERS.contains(&kind) || data_kinds::ALL.iter().any(|it| it.kind == kind);
     let is_kept = match metadata.annotations().get(ANNOTATION) {
         Some(value) => value != "true",
         None => is_protected || owns_data(client, metadata.namespace(), uid).await?,
@@ -44,7 +45,10 @@ pub async fn prune(client: &Client, Applied { path, uid, .. }: &Applied) -> Resu
     }
     let options = json!({"preconditions": {"uid": uid}, "propagationPolicy": "Background"});
     client.call(Method::DELETE, path, &options).await?;
-    tracing::info!(namespace = metadata.namespace(), "deleted {kind} {name:?}, which is in no manifest");
+    tracing::info!(
+        namespace = metadata.namespace(),
+        "deleted {kind} {name:?}, which is in no manifest"
+    );
     Ok(())
 }
 
@@ -59,7 +63,8 @@ async fn data_collections(client: &Client, namespace: &str) -> Result<Vec<String
             format!("/apis/{}", APIGroup::of(&group).preferred_version().group_version())
         };
         // A kind without namespaces is not found in one.
-        let scope = if namespace.is_empty() { String::new() } else { format!("/namespaces/{namespace}") };
+        let scope =
+            if namespace.is_empty() { String::new() } else { format!("/namespaces/{namespace}") };
         paths.push(format!("{root}{scope}/{}", kind.plural));
     }
     Ok(paths)
@@ -70,7 +75,8 @@ async fn owns_data(client: &Client, namespace: &str, uid: &str) -> Result<bool> 
     let mut lists = data_collections(client, namespace).await?;
     if namespace.is_empty() {
         lists.extend(
-            ["/api/v1/namespaces", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"].map(str::to_owned),
+            ["/api/v1/namespaces", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"]
+                .map(str::to_owned),
         );
     }
     let mut dependents: Vec<Value> = Vec::new();

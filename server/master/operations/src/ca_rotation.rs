@@ -30,7 +30,10 @@ pub fn router(node: Arc<Node>, ca: CaWatch, tls_dir: PathBuf) -> Router {
 async fn status(State((_, ca, _)): Parts) -> Json<CaStatus> {
     let ca = ca.borrow().clone();
     Json(CaStatus {
-        is_rotated: ca.authority.as_ref().is_some_and(|it| it.has_successor() || it.has_predecessor()),
+        is_rotated: ca
+            .authority
+            .as_ref()
+            .is_some_and(|it| it.has_successor() || it.has_predecessor()),
         signer: ca.authority.map(|authority| authority.own.subject.clone()),
         ca_pem: ca.ca_pem,
         port_issuers: ca.port_issuers,
@@ -45,17 +48,29 @@ async fn install(
 ) -> Result<Json<()>, Status> {
     /// Far more than the files have after any number of rotations.
     const BODY_BYTES_MAX: usize = 256 << 10;
-    let Some(shown) = shown.filter(|shown| shown.is_valid && shown.certificate.is_in("system:masters")) else {
+    let Some(shown) =
+        shown.filter(|shown| shown.is_valid && shown.certificate.is_in("system:masters"))
+    else {
         let why = "forbidden: rotating the CA needs a certificate of system:masters from the cluster's own CA";
         return Err(Status::not_authorized(why.to_owned()));
     };
     let body = axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX).await;
-    let files = api_json::from_slice::<CaFiles>(&body.map_err(|_| Status::too_large(BODY_BYTES_MAX))?);
-    let files = files.map_err(|_| Status::bad_request("the body must have the contents of ca.crt and ca.key"))?;
-    let written = tokio::task::spawn_blocking(move || files.install(&tls_dir)).await.map_err(Status::internal)?;
+    let files =
+        api_json::from_slice::<CaFiles>(&body.map_err(|_| Status::too_large(BODY_BYTES_MAX))?);
+    let files = files
+        .map_err(|_| Status::bad_request("the body must have the contents of ca.crt and ca.key"))?;
+    let written = tokio::task::spawn_blocking(move || files.install(&tls_dir))
+        .await
+        .map_err(Status::internal)?;
     written.map_err(|error| Status::bad_request(format!("{error:#}")))?;
-    tracing::info!(user = shown.certificate.user, serial = shown.certificate.serial, "replaced the CA's files");
-    delete_join_tokens(&node).await.map_err(|error| Status::internal(format!("deleting join tokens: {error}")))?;
+    tracing::info!(
+        user = shown.certificate.user,
+        serial = shown.certificate.serial,
+        "replaced the CA's files"
+    );
+    delete_join_tokens(&node)
+        .await
+        .map_err(|error| Status::internal(format!("deleting join tokens: {error}")))?;
     Ok(Json(()))
 }
 
@@ -65,8 +80,11 @@ async fn delete_join_tokens(node: &Node) -> anyhow::Result<()> {
     const TOKENS_PER_ENTRY: usize = 1000;
     let deadline = Instant::now() + STORE_LIMIT;
     let state = node.read(ReadLevel::Linearizable, deadline).await?;
-    let deletions: Vec<_> =
-        state.cluster_metadata().tokens().map(|(id, _)| Command::JoinToken { id: id.clone(), token: None }).collect();
+    let deletions: Vec<_> = state
+        .cluster_metadata()
+        .tokens()
+        .map(|(id, _)| Command::JoinToken { id: id.clone(), token: None })
+        .collect();
     for batch in deletions.chunks(TOKENS_PER_ENTRY) {
         node.propose(batch.to_vec(), deadline).await?;
     }

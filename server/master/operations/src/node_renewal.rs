@@ -38,10 +38,13 @@ async fn renew(State((node, ca)): State<Signer>, request: Request) -> Result<Jso
     let ExpiredNodeCertificate { certificate: expired, is_of_retired_ca } =
         request.extensions().get().cloned().ok_or_else(Status::unauthorized)?;
     let name = expired.user.strip_prefix("system:node:").ok_or_else(Status::unauthorized)?;
-    let body = tokio::time::timeout(LIMIT, axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX)).await;
+    let body =
+        tokio::time::timeout(LIMIT, axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX))
+            .await;
     let body = body.map_err(|_| Status::timeout("timed out reading the request body"))?;
     let body = body.map_err(|_| Status::too_large(BODY_BYTES_MAX))?;
-    let request: String = api_json::from_slice(&body).map_err(|error| Status::bad_request(error.to_string()))?;
+    let request: String =
+        api_json::from_slice(&body).map_err(|error| Status::bad_request(error.to_string()))?;
 
     // A master that is cut off may have missed a removal.
     let state = node.read(ReadLevel::Linearizable, Instant::now() + LIMIT).await;
@@ -49,18 +52,24 @@ async fn renew(State((node, ca)): State<Signer>, request: Request) -> Result<Jso
     // A time of issue in the future does not show that the certificate is newer than a revocation of its user.
     let now_us = trireme_process::clock::now_us();
     let issued_us = if expired.issued_us > now_us { i64::MIN } else { expired.issued_us };
-    if node.revocations().find(&Certificate { issued_us, ..Certificate::clone(&expired) }).is_some() {
+    if node.revocations().find(&Certificate { issued_us, ..Certificate::clone(&expired) }).is_some()
+    {
         return Err(Status::unauthorized());
     }
     let Some(stored) = state.get(format!("/registry/core/nodes/{name}").as_bytes()) else {
-        return Err(Status::not_authorized(format!("there is no Node {name}: it needs a token to join again")));
+        return Err(Status::not_authorized(format!(
+            "there is no Node {name}: it needs a token to join again"
+        )));
     };
     let recorded = NodeCredentials::of(&api_json::from_slice(&stored.value()).unwrap_or_default());
     if is_of_retired_ca && recorded.is_none_or(|recorded| recorded.key != hex(&expired.key_hash)) {
-        return Err(Status::not_authorized(format!("the CA of {name} is retired: it needs a token to join again")));
+        return Err(Status::not_authorized(format!(
+            "the CA of {name} is retired: it needs a token to join again"
+        )));
     }
     let authority = ca.borrow().authority.clone();
-    let authority = authority.ok_or_else(|| Status::unavailable("this master has no ca.key in its --tls-dir"))?;
+    let authority = authority
+        .ok_or_else(|| Status::unavailable("this master has no ca.key in its --tls-dir"))?;
     if !authority.is_valid_at(now_us / 1_000_000) {
         return Err(Status::unavailable("the CA is not valid by this master's clock"));
     }

@@ -48,16 +48,24 @@ async fn next_page(
     Json(mut progress): Json<Progress>,
 ) -> Result<Json<Progress>, Status> {
     if !identity.ok_or_else(Status::unauthorized)?.is_administrator() {
-        return Err(Status::not_authorized(format!("forbidden: only system:masters can post path {PATH:?}")));
+        return Err(Status::not_authorized(format!(
+            "forbidden: only system:masters can post path {PATH:?}"
+        )));
     }
     let deadline = Instant::now() + PAGE_LIMIT;
     let snapshot = store.read(ReadLevel::Linearizable, deadline).await.map_err(unavailable)?;
     let (after, mut commands, mut bytes) = (progress.after.clone(), Vec::new(), 0);
-    let left = snapshot.range(b"/registry/", Some(after.as_bytes()).filter(|after| !after.is_empty()));
-    for entry in left.filter(|entry| entry.is_sealed() || (entry.spliced().is_some() && keyring.encrypts(&entry.key))) {
+    let left =
+        snapshot.range(b"/registry/", Some(after.as_bytes()).filter(|after| !after.is_empty()));
+    for entry in left.filter(|entry| {
+        entry.is_sealed() || (entry.spliced().is_some() && keyring.encrypts(&entry.key))
+    }) {
         // A Secret's new version stands in for the old one in the history too, and stays readable when the old key is retired.
         commands.extend(rewrite(entry, &*keyring).map(|command| api.as_heartbeat(command)));
-        progress = Progress { after: String::from_utf8_lossy(&entry.key).into_owned(), count: progress.count + 1 };
+        progress = Progress {
+            after: String::from_utf8_lossy(&entry.key).into_owned(),
+            count: progress.count + 1,
+        };
         bytes += entry.value_len();
         if bytes >= PAGE_BYTES {
             break;
@@ -67,7 +75,8 @@ async fn next_page(
         let outcomes = store.propose(commands, deadline).await.map_err(unavailable)?;
         outcomes.into_iter().try_for_each(|outcome| match outcome {
             // An object that was written meanwhile has the active key.
-            Outcome::Done { .. } | Outcome::Refused(Refusal::Conflict { .. } | Refusal::NotFound) => Ok(()),
+            Outcome::Done { .. }
+            | Outcome::Refused(Refusal::Conflict { .. } | Refusal::NotFound) => Ok(()),
             other => Err(Status::internal(format!("unexpected outcome of a write: {other:?}"))),
         })?;
     }

@@ -26,8 +26,14 @@ pub fn router(node: Arc<Node>) -> Router {
 
 async fn check(State(node): State<Arc<Node>>, request: Request) -> Result<Json<bool>, Status> {
     // Not 403, which a node takes for the answer of an earlier build.
-    request.extensions().get::<Identity>().and_then(Identity::node).ok_or_else(Status::unauthorized)?;
-    let body = tokio::time::timeout(BODY_LIMIT, axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX)).await;
+    request
+        .extensions()
+        .get::<Identity>()
+        .and_then(Identity::node)
+        .ok_or_else(Status::unauthorized)?;
+    let body =
+        tokio::time::timeout(BODY_LIMIT, axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX))
+            .await;
     let body = body.map_err(|_| Status::timeout("timed out reading the request body"))?;
     let body = body.map_err(|_| Status::too_large(BODY_BYTES_MAX))?;
     let RevocationCheck { certificate, known } =

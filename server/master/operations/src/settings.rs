@@ -88,7 +88,9 @@ impl SettingsBundle {
 
 /// Whether root may write this file for a setting that comes from another machine.
 pub fn is_settings_file(path: &Path) -> bool {
-    path.parent() == Some(Path::new(DIRECTORY)) && !is_own_file(path) && path.extension().is_none_or(|it| it != "env")
+    path.parent() == Some(Path::new(DIRECTORY))
+        && !is_own_file(path)
+        && path.extension().is_none_or(|it| it != "env")
 }
 
 fn is_own_file(path: &Path) -> bool {
@@ -112,7 +114,11 @@ pub fn digests(settings: &[GivenSetting], keyring: &Keyring) -> Digests {
         let mut message = format!("trireme setting {}", setting.key);
         for value in &setting.normalized {
             message.push('\0');
-            message.push_str(&if setting.names_files { read(value).unwrap_or_default() } else { value.clone() });
+            message.push_str(&if setting.names_files {
+                read(value).unwrap_or_default()
+            } else {
+                value.clone()
+            });
         }
         digests.insert(setting.key.clone(), hex(&keyring.keyed_digests(message.as_bytes())[0]));
     }
@@ -129,16 +135,24 @@ async fn serve(
     shown: Option<Extension<ClusterCertificate>>,
 ) -> Result<Json<SettingsBundle>, Status> {
     if !shown.is_some_and(|shown| shown.is_valid && shown.certificate.is_in(MASTERS_GROUP)) {
-        return Err(Status::not_authorized("forbidden: reading the settings needs a master's certificate".to_owned()));
+        return Err(Status::not_authorized(
+            "forbidden: reading the settings needs a master's certificate".to_owned(),
+        ));
     }
     tokio::task::spawn_blocking(move || Json(bundle(&settings))).await.map_err(Status::internal)
 }
 
 fn bundle(settings: &[GivenSetting]) -> SettingsBundle {
     let mut bundle = SettingsBundle::default();
-    bundle.values.extend(settings.iter().map(|setting| (setting.key.clone(), setting.values.clone())));
-    bundle.variables.extend(S3_KEYS.into_iter().filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?))));
-    for path in settings.iter().filter(|setting| setting.names_files).flat_map(|setting| &setting.values) {
+    bundle
+        .values
+        .extend(settings.iter().map(|setting| (setting.key.clone(), setting.values.clone())));
+    bundle.variables.extend(
+        S3_KEYS.into_iter().filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?))),
+    );
+    for path in
+        settings.iter().filter(|setting| setting.names_files).flat_map(|setting| &setting.values)
+    {
         if let Err(error) = bundle.add_file(path) {
             tracing::warn!("cannot pass on the file of a setting: {error:#}");
         }
@@ -153,9 +167,17 @@ mod tests {
     #[test]
     fn no_setting_replaces_a_file_that_root_acts_on() {
         assert!(is_settings_file(Path::new("/etc/trireme/audit.yaml")));
-        for name in
-            ["upgrade.pub", "./upgrade.pub", "/upgrade.pub", "kubeconfig", "a.env", "..", "../passwd", "tls/a", ""]
-        {
+        for name in [
+            "upgrade.pub",
+            "./upgrade.pub",
+            "/upgrade.pub",
+            "kubeconfig",
+            "a.env",
+            "..",
+            "../passwd",
+            "tls/a",
+            "",
+        ] {
             assert!(!is_settings_file(Path::new(&format!("{DIRECTORY}/{name}"))), "{name}");
         }
     }

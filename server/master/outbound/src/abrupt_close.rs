@@ -19,7 +19,11 @@ pub(super) fn tolerate(stream: impl Stream + 'static) -> Box<dyn Stream> {
 struct Reader<R>(R);
 
 impl<R: AsyncRead + Unpin> AsyncRead for Reader<R> {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0).poll_read(context, into).map(|read| match read {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
             other => other,

@@ -68,7 +68,12 @@ impl AgentTunnel {
 
     /// Asks for a stream of one byte a second.
     pub async fn heartbeats(&self) -> Option<Body> {
-        Some(Body::new(self.get("/heartbeats").await.filter(|response| response.status().is_success())?.into_body()))
+        Some(Body::new(
+            self.get("/heartbeats")
+                .await
+                .filter(|response| response.status().is_success())?
+                .into_body(),
+        ))
     }
 
     /// Whether the node reaches the machine at an address; `None` when it cannot tell.
@@ -126,7 +131,9 @@ impl Default for AgentTunnels {
 
 impl AgentTunnels {
     /// No tunnels yet, and a receiver of all that open.
-    pub fn new(status: watch::Receiver<StoreStatus>) -> (Self, mpsc::UnboundedReceiver<Arc<AgentTunnel>>) {
+    pub fn new(
+        status: watch::Receiver<StoreStatus>,
+    ) -> (Self, mpsc::UnboundedReceiver<Arc<AgentTunnel>>) {
         let (opened, receiver) = mpsc::unbounded_channel();
         (
             Self {
@@ -141,7 +148,10 @@ impl AgentTunnels {
 
     /// The route that agents dial, and that of [`AgentTunnels::path_of`].
     pub fn router(self) -> Router {
-        Router::new().route("/trireme/tunnel", get(accept)).route(&Self::path_of("{node}"), get(hears)).with_state(self)
+        Router::new()
+            .route("/trireme/tunnel", get(accept))
+            .route(&Self::path_of("{node}"), get(hears))
+            .with_state(self)
     }
 
     /// The path at which a master tells another whether a node's agent answers through its tunnel.
@@ -152,22 +162,36 @@ impl AgentTunnels {
     /// The next nodes after one, by name, that can probe it.
     pub fn peers_of(&self, node: &str, max: usize) -> Vec<Arc<AgentTunnel>> {
         let all = self.by_node.borrow();
-        let ring =
-            all.range::<str, _>((Excluded(node), Unbounded)).chain(all.range::<str, _>((Unbounded, Excluded(node))));
-        let can_probe = |peer: &&Arc<AgentTunnel>| peer.has_heartbeats && !peer.is_suspected.load(Ordering::Relaxed);
+        let ring = all
+            .range::<str, _>((Excluded(node), Unbounded))
+            .chain(all.range::<str, _>((Unbounded, Excluded(node))));
+        let can_probe = |peer: &&Arc<AgentTunnel>| {
+            peer.has_heartbeats && !peer.is_suspected.load(Ordering::Relaxed)
+        };
         ring.map(|(_, peer)| peer).filter(can_probe).take(max).cloned().collect()
     }
 
     /// Offers a tunnel until it closes, or the node opens another.
-    async fn hold(self, node: String, has_heartbeats: bool, upgrade: OnUpgrade) -> hyper::Result<()> {
+    async fn hold(
+        self,
+        node: String,
+        has_heartbeats: bool,
+        upgrade: OnUpgrade,
+    ) -> hyper::Result<()> {
         let mut http = http2::Builder::new(self.executor.clone());
         http.timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
             .keep_alive_while_idle(true);
-        http.initial_stream_window_size(STREAM_WINDOW_BYTES).initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        http.initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let (sender, connection) = http.handshake(upgrade.await?).await?;
-        let tunnel = Arc::new(AgentTunnel { node: node.clone(), sender, has_heartbeats, is_suspected: false.into() });
+        let tunnel = Arc::new(AgentTunnel {
+            node: node.clone(),
+            sender,
+            has_heartbeats,
+            is_suspected: false.into(),
+        });
         let own = Arc::downgrade(&tunnel);
         self.by_node.send_modify(|tunnels| {
             // Under the lock, so that the receiver gets a node's tunnels in their order. There may be no receiver.
@@ -176,31 +200,44 @@ impl AgentTunnels {
         });
         let ended = connection.await;
         let is_own = |tunnel: &Arc<AgentTunnel>| Arc::as_ptr(tunnel) == own.as_ptr();
-        self.by_node
-            .send_if_modified(|tunnels| tunnels.get(&node).is_some_and(is_own) && tunnels.remove(&node).is_some());
+        self.by_node.send_if_modified(|tunnels| {
+            tunnels.get(&node).is_some_and(is_own) && tunnels.remove(&node).is_some()
+        });
         ended
     }
 
     async fn sender(&self, node: &str) -> Option<SendRequest<Body>> {
         let mut tunnels = self.by_node.subscribe();
         let opened = tunnels.wait_for(|tunnels| tunnels.contains_key(node));
-        let found = tokio::time::timeout_at(self.started + STARTUP_GRACE, opened).await.ok()?.ok()?;
+        let found =
+            tokio::time::timeout_at(self.started + STARTUP_GRACE, opened).await.ok()?.ok()?;
         found.get(node).map(|tunnel| tunnel.sender.clone())
     }
 }
 
 impl Tunnel for AgentTunnels {
-    fn open(&self, node: &str, host: &str, port: u16) -> BoxFuture<'static, io::Result<Option<Box<dyn Stream>>>> {
+    fn open(
+        &self,
+        node: &str,
+        host: &str,
+        port: u16,
+    ) -> BoxFuture<'static, io::Result<Option<Box<dyn Stream>>>> {
         let (tunnels, node, address) = (self.clone(), node.to_owned(), host.parse().ok());
         Box::pin(async move {
-            let Some((sender, address)) = tunnels.sender(&node).await.zip(address) else { return Ok(None) };
+            let Some((sender, address)) = tunnels.sender(&node).await.zip(address) else {
+                return Ok(None);
+            };
             connect(sender, SocketAddr::new(address, port)).await.map_err(io::Error::other)
         })
     }
 }
 
-async fn connect(mut sender: SendRequest<Body>, target: SocketAddr) -> anyhow::Result<Option<Box<dyn Stream>>> {
-    let response = sender.send_request(Request::connect(target.to_string()).body(Body::empty())?).await?;
+async fn connect(
+    mut sender: SendRequest<Body>,
+    target: SocketAddr,
+) -> anyhow::Result<Option<Box<dyn Stream>>> {
+    let response =
+        sender.send_request(Request::connect(target.to_string()).body(Body::empty())?).await?;
     if response.status() != StatusCode::OK {
         let why = axum::body::to_bytes(Body::new(response.into_body()), REFUSAL_BYTES_MAX).await?;
         anyhow::bail!("{}", String::from_utf8_lossy(&why).trim());
@@ -209,15 +246,23 @@ async fn connect(mut sender: SendRequest<Body>, target: SocketAddr) -> anyhow::R
 }
 
 /// A tunnel leads to the node that the client's certificate names.
-async fn accept(State(tunnels): State<AgentTunnels>, request: Request) -> Result<impl IntoResponse, Status> {
+async fn accept(
+    State(tunnels): State<AgentTunnels>,
+    request: Request,
+) -> Result<impl IntoResponse, Status> {
     let identity = request.extensions().get::<Identity>().ok_or_else(Status::unauthorized)?;
-    let node = identity.node().ok_or_else(|| Status::not_authorized("only nodes may open tunnels".to_owned()))?;
+    let node = identity
+        .node()
+        .ok_or_else(|| Status::not_authorized("only nodes may open tunnels".to_owned()))?;
     if request.headers().get(header::UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
         return Err(Status::bad_request(format!("an upgrade to {PROTOCOL} is required")));
     }
     let (node, has_heartbeats) = (node.to_owned(), request.uri().query() == Some("heartbeats"));
     tokio::spawn(tunnels.hold(node, has_heartbeats, hyper::upgrade::on(request)));
-    Ok((StatusCode::SWITCHING_PROTOCOLS, [(header::CONNECTION, "Upgrade"), (header::UPGRADE, PROTOCOL)]))
+    Ok((
+        StatusCode::SWITCHING_PROTOCOLS,
+        [(header::CONNECTION, "Upgrade"), (header::UPGRADE, PROTOCOL)],
+    ))
 }
 
 async fn hears(
@@ -231,5 +276,9 @@ async fn hears(
     }
     let Some(tunnel) = tunnels.by_node.borrow().get(&node).cloned() else { return Ok(Json(false)) };
     // Any answer will do: an older agent refuses the request.
-    Ok(Json(tokio::time::timeout(ANSWER_LIMIT, tunnel.get("/heartbeats")).await.is_ok_and(|answer| answer.is_some())))
+    Ok(Json(
+        tokio::time::timeout(ANSWER_LIMIT, tunnel.get("/heartbeats"))
+            .await
+            .is_ok_and(|answer| answer.is_some()),
+    ))
 }

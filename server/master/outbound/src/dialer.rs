@@ -44,7 +44,8 @@ impl NetworkDialer {
         front_proxy_ca: Option<&CertifiedKey>,
         tunnel: Arc<dyn Tunnel>,
     ) -> Result<Self> {
-        let front_proxy = front_proxy_ca.map_or_else(|| FrontProxy::derive(keyring), FrontProxy::inherit)?;
+        let front_proxy =
+            front_proxy_ca.map_or_else(|| FrontProxy::derive(keyring), FrontProxy::inherit)?;
         let credentials = Arc::new(Credentials::new(identity, front_proxy));
         Ok(Self { credentials, pool: Arc::default(), tunnel })
     }
@@ -66,7 +67,8 @@ impl NetworkDialer {
         let client = request.extensions_mut().remove::<OnUpgrade>();
         let (connection, mut response) = self.round_trip(&peer, request).await?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            let client = client.context("the server switched protocols without an upgrade request")?;
+            let client =
+                client.context("the server switched protocols without an upgrade request")?;
             tokio::spawn(splice(client, hyper::upgrade::on(&mut response)));
         } else {
             tokio::spawn(self.pool.keep(peer, connection));
@@ -74,12 +76,18 @@ impl NetworkDialer {
         Ok(response.map(Body::new))
     }
 
-    async fn round_trip(&self, peer: &Peer, mut request: Request<Body>) -> Result<(Connection, Response<Incoming>)> {
+    async fn round_trip(
+        &self,
+        peer: &Peer,
+        mut request: Request<Body>,
+    ) -> Result<(Connection, Response<Incoming>)> {
         while let Some(mut connection) = self.pool.take(peer) {
             match connection.try_send_request(request).await {
                 Ok(response) => return Ok((connection, response)),
                 // A request comes back when the server had closed the connection before any of it was sent.
-                Err(mut error) => request = error.take_message().ok_or_else(|| error.into_error())?,
+                Err(mut error) => {
+                    request = error.take_message().ok_or_else(|| error.into_error())?
+                }
             }
         }
         let mut connection = self.connect(peer).await?;
@@ -110,7 +118,11 @@ impl NetworkDialer {
         }
         if let Some(url) = &peer.proxy {
             // As in Go, a proxy that uses TLS is verified with the peer's CAs.
-            let system = Tls { server_name: String::new(), trust: Trust::System, certificate: ClientCertificate::None };
+            let system = Tls {
+                server_name: String::new(),
+                trust: Trust::System,
+                certificate: ClientCertificate::None,
+            };
             let config = self.credentials.client_config(peer.tls.as_ref().unwrap_or(&system))?;
             route.proxy = Some((url.0.parse()?, Arc::new(config)));
         }
@@ -130,10 +142,17 @@ impl NetworkDialer {
 }
 
 impl Dialer for NetworkDialer {
-    fn send(&self, peer: Peer, request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, DialError>> {
+    fn send(
+        &self,
+        peer: Peer,
+        request: Request<Body>,
+    ) -> BoxFuture<'static, Result<Response<Body>, DialError>> {
         let dialer = self.clone();
         Box::pin(async {
-            dialer.exchange(peer, request).await.map_err(|error| DialError::Transport(format!("{error:#}")))
+            dialer
+                .exchange(peer, request)
+                .await
+                .map_err(|error| DialError::Transport(format!("{error:#}")))
         })
     }
 
@@ -159,7 +178,9 @@ pub(super) async fn resolve(peer: &Peer) -> io::Result<Vec<SocketAddr>> {
 /// Copies between two upgraded connections until both have ended.
 async fn splice(client: OnUpgrade, server: OnUpgrade) {
     let Ok((client, server)) = tokio::try_join!(client, server) else { return };
-    if let Err(error) = tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(server)).await {
+    if let Err(error) =
+        tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(server)).await
+    {
         tracing::debug!("an upgraded connection broke: {error}");
     }
 }

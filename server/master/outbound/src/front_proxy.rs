@@ -6,8 +6,8 @@
 use anyhow::{Context, Result};
 use api_rest::outbound::ClientCertificate;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ED25519,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ED25519,
 };
 use trireme_pki::keyring::Keyring;
 use trireme_pki::{CertifiedKey, key_formats};
@@ -26,7 +26,10 @@ impl FrontProxy {
     pub(super) fn derive(keyring: &Keyring) -> Result<Self> {
         let (mut ca_pem, mut active) = (String::new(), None);
         for seed in keyring.derived("front proxy authority")? {
-            let key = KeyPair::from_pkcs8_der_and_sign_algo(&[PKCS8_PREFIX, &seed].concat().into(), &PKCS_ED25519)?;
+            let key = KeyPair::from_pkcs8_der_and_sign_algo(
+                &[PKCS8_PREFIX, &seed].concat().into(),
+                &PKCS_ED25519,
+            )?;
             let mut params = named("front-proxy-ca");
             params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
             params.key_usages = vec![KeyUsagePurpose::KeyCertSign];

@@ -7,7 +7,9 @@ use p256::ecdsa::signature::hazmat::PrehashVerifier;
 use ring::digest::{self, SHA256, SHA384, SHA512};
 use rustls::SignatureScheme;
 use rustls::crypto::WebPkiSupportedAlgorithms;
-use rustls::pki_types::alg_id::{self, ECDSA_P256, ECDSA_P384, ECDSA_P521, ECDSA_SHA256, ECDSA_SHA384, ECDSA_SHA512};
+use rustls::pki_types::alg_id::{
+    self, ECDSA_P256, ECDSA_P384, ECDSA_P521, ECDSA_SHA256, ECDSA_SHA384, ECDSA_SHA512,
+};
 use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm};
 use x509_parser::prelude::FromDer;
 use x509_parser::public_key::RSAPublicKey;
@@ -52,10 +54,17 @@ struct Rsa {
 }
 
 impl SignatureVerificationAlgorithm for Rsa {
-    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+    fn verify_signature(
+        &self,
+        key: &[u8],
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), InvalidSignature> {
         self.of_ring.verify_signature(key, message, signature).or_else(|refusal| {
             let (_, key) = RSAPublicKey::from_der(key).map_err(|_| InvalidSignature)?;
-            short_rsa::verify((key.modulus, key.exponent), self.scheme, message, signature).then_some(()).ok_or(refusal)
+            short_rsa::verify((key.modulus, key.exponent), self.scheme, message, signature)
+                .then_some(())
+                .ok_or(refusal)
         })
     }
 
@@ -84,14 +93,20 @@ struct Ecdsa {
 }
 
 impl SignatureVerificationAlgorithm for Ecdsa {
-    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+    fn verify_signature(
+        &self,
+        key: &[u8],
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), InvalidSignature> {
         let hash = digest::digest(self.hash, message);
         // The library refuses a hash of less than half the size of the curve. Zeros in front leave its value as it is.
         let hash = [&vec![0; SHA512.output_len() - hash.as_ref().len()], hash.as_ref()].concat();
         macro_rules! verify_on {
             ($curve:ident) => {
-                $curve::ecdsa::VerifyingKey::from_sec1_bytes(key)
-                    .and_then(|key| key.verify_prehash(&hash, &$curve::ecdsa::Signature::from_der(signature)?))
+                $curve::ecdsa::VerifyingKey::from_sec1_bytes(key).and_then(|key| {
+                    key.verify_prehash(&hash, &$curve::ecdsa::Signature::from_der(signature)?)
+                })
             };
         }
         let verified = match self.curve {

@@ -36,7 +36,9 @@ impl Credentials {
         let authorities = match &tls.trust {
             Trust::System => Some(
                 self.system
-                    .get_or_init(|| Authorities::new(rustls_native_certs::load_native_certs().certs).into())
+                    .get_or_init(|| {
+                        Authorities::new(rustls_native_certs::load_native_certs().certs).into()
+                    })
                     .clone(),
             ),
             Trust::Bundle(pem) => Some(authorities_in(pem)?),
@@ -47,25 +49,36 @@ impl Credentials {
         let master_names: &[&str] =
             if tls.certificate == ClientCertificate::KubeletClient { &MASTER_NAMES } else { &[] };
         let verifier = Verifier { authorities, algorithms: *ALGORITHMS, master_names };
-        let builder = ClientConfig::builder().dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+        let builder = ClientConfig::builder()
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
         let front_proxy = &self.front_proxy.client;
         let (chain, key) = match &tls.certificate {
             ClientCertificate::None => return Ok(builder.with_no_client_auth()),
-            ClientCertificate::FrontProxy => (front_proxy.cert_pem.as_bytes(), front_proxy.key_pem.as_bytes()),
-            ClientCertificate::KubeletClient => (master.pair.cert_pem.as_bytes(), master.pair.key_pem.as_bytes()),
+            ClientCertificate::FrontProxy => {
+                (front_proxy.cert_pem.as_bytes(), front_proxy.key_pem.as_bytes())
+            }
+            ClientCertificate::KubeletClient => {
+                (master.pair.cert_pem.as_bytes(), master.pair.key_pem.as_bytes())
+            }
             ClientCertificate::Pem { chain, key } => (&chain[..], &key[..]),
         };
         let chain = CertificateDer::pem_slice_iter(chain)
             .collect::<Result<_, _>>()
             .context("reading the client certificate")?;
-        Ok(builder
-            .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(key).context("reading the client key")?)?)
+        Ok(builder.with_client_auth_cert(
+            chain,
+            PrivateKeyDer::from_pem_slice(key).context("reading the client key")?,
+        )?)
     }
 }
 
 fn authorities_in(pem: &[u8]) -> Result<Arc<Authorities>> {
     let authorities = Authorities::new(CertificateDer::pem_slice_iter(pem).map_while(Result::ok));
-    ensure!(!authorities.is_empty(), "unable to load root certificates: unable to parse bytes as PEM block");
+    ensure!(
+        !authorities.is_empty(),
+        "unable to load root certificates: unable to parse bytes as PEM block"
+    );
     Ok(Arc::new(authorities))
 }
 
@@ -85,16 +98,22 @@ mod tests {
     fn chains_are_judged_as_go_judges_them() {
         for case in include_str!("chains.txt").split("\n# ").skip(1) {
             let title = case.lines().next().unwrap();
-            let mut certificates = CertificateDer::pem_slice_iter(case.as_bytes()).map(Result::unwrap);
-            let (authorities, leaf) = (Authorities::new(certificates.next()), certificates.next().unwrap());
-            let verifier =
-                Verifier { authorities: Some(authorities.into()), algorithms: *ALGORITHMS, master_names: &[] };
+            let mut certificates =
+                CertificateDer::pem_slice_iter(case.as_bytes()).map(Result::unwrap);
+            let (authorities, leaf) =
+                (Authorities::new(certificates.next()), certificates.next().unwrap());
+            let verifier = Verifier {
+                authorities: Some(authorities.into()),
+                algorithms: *ALGORITHMS,
+                master_names: &[],
+            };
             let verify = |leaf: &[u8], name: &str| {
                 verifier.verify_server_cert(&leaf.into(), &[], &name.try_into().unwrap(), &[], NOW)
             };
             assert_eq!(verify(&leaf, "hook").is_ok(), title.starts_with("accepted"), "{title}");
             assert!(verify(&leaf, "other").is_err(), "{title}");
-            let (mut forged, name) = (leaf.to_vec(), leaf.windows(4).rposition(|part| part == b"hook").unwrap());
+            let (mut forged, name) =
+                (leaf.to_vec(), leaf.windows(4).rposition(|part| part == b"hook").unwrap());
             forged[name] = b'b';
             assert!(verify(&forged, "book").is_err(), "{title}");
         }

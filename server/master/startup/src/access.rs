@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use api_duration::flag;
-use api_rest::access::{AccessOptions, ActiveAuthentication, Audit, AuditLog, RequestHeaders, ReviewWebhook};
+use api_rest::access::{
+    AccessOptions, ActiveAuthentication, Audit, AuditLog, RequestHeaders, ReviewWebhook,
+};
 use clap::ArgAction::Set;
 use http::HeaderName;
 use trireme_https::client_authentication::ClientAuthorities;
@@ -112,7 +114,9 @@ impl Access {
         }
         if let Some(path) = self.authentication_file.clone() {
             let active = self.options.authentication.clone();
-            tokio::spawn(reload_on_change(path, "authentication", move |file| Ok(active.replace(parse(file)?)?)));
+            tokio::spawn(reload_on_change(path, "authentication", move |file| {
+                Ok(active.replace(parse(file)?)?)
+            }));
         }
     }
 }
@@ -125,10 +129,19 @@ impl AccessArgs {
     pub fn read(&self) -> Result<Access> {
         let errors = &mut ConfigErrors::default();
         let ttl = self.authentication_token_webhook_cache_ttl;
-        let (authorizers, authorization_file) = errors.collect(self.authorization.read()).unwrap_or_default();
+        let (authorizers, authorization_file) =
+            errors.collect(self.authorization.read()).unwrap_or_default();
         let options = AccessOptions {
-            token_webhook: load(errors, &self.authentication_token_webhook_config_file, webhook_config::read)
-                .map(|webhook| ReviewWebhook { webhook, granted_ttl: ttl, refused_ttl: ttl }),
+            token_webhook: load(
+                errors,
+                &self.authentication_token_webhook_config_file,
+                webhook_config::read,
+            )
+            .map(|webhook| ReviewWebhook {
+                webhook,
+                granted_ttl: ttl,
+                refused_ttl: ttl,
+            }),
             // As in kube-apiserver: else everybody who reaches the port would be an administrator.
             anonymous: self.anonymous_auth && !authorizers.has_always_allow(),
             authorizers,
@@ -164,16 +177,31 @@ impl AccessArgs {
 
     fn audit(&self, errors: &mut ConfigErrors) -> Option<Audit> {
         let policy = Arc::new(load(errors, &self.audit_policy_file, parsed)?);
-        let rotation = Rotation { bytes: u64::from(self.audit_log_maxsize) << 20, kept: self.audit_log_maxbackup };
+        let rotation = Rotation {
+            bytes: u64::from(self.audit_log_maxsize) << 20,
+            kept: self.audit_log_maxbackup,
+        };
         let log = load(errors, &self.audit_log_path, |path| -> Result<Arc<dyn AuditLog>> {
-            Ok(if path == "-" { Arc::new(StandardOutput) } else { Arc::new(AuditFile::open(path, rotation)?) })
+            Ok(if path == "-" {
+                Arc::new(StandardOutput)
+            } else {
+                Arc::new(AuditFile::open(path, rotation)?)
+            })
         });
-        Some(Audit { policy, log, webhook: load(errors, &self.audit_webhook_config_file, webhook_config::read) })
+        Some(Audit {
+            policy,
+            log,
+            webhook: load(errors, &self.audit_webhook_config_file, webhook_config::read),
+        })
     }
 }
 
 /// What `open` makes of the file that a flag names.
-fn load<T>(errors: &mut ConfigErrors, flag: &Option<PathBuf>, open: impl FnOnce(&Path) -> Result<T>) -> Option<T> {
+fn load<T>(
+    errors: &mut ConfigErrors,
+    flag: &Option<PathBuf>,
+    open: impl FnOnce(&Path) -> Result<T>,
+) -> Option<T> {
     let path = flag.as_deref()?;
     errors.collect(open(path).with_context(|| path.display().to_string()))
 }

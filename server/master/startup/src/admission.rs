@@ -19,10 +19,20 @@ const GATED: [(&str, Gate); 2] = [
 #[group(id = "admission")]
 pub struct Args {
     /// Additional admission plugins: AlwaysPullImages, EventRateLimit, PodNodeSelector … [scope: cluster]
-    #[arg(long, value_name = "NAMES", env = "TRIREME_ENABLE_ADMISSION_PLUGINS", value_delimiter = ',')]
+    #[arg(
+        long,
+        value_name = "NAMES",
+        env = "TRIREME_ENABLE_ADMISSION_PLUGINS",
+        value_delimiter = ','
+    )]
     enable_admission_plugins: Vec<String>,
     /// Default admission plugins to disable: ServiceAccount, ResourceQuota, PodSecurity … [scope: cluster]
-    #[arg(long, value_name = "NAMES", env = "TRIREME_DISABLE_ADMISSION_PLUGINS", value_delimiter = ',')]
+    #[arg(
+        long,
+        value_name = "NAMES",
+        env = "TRIREME_DISABLE_ADMISSION_PLUGINS",
+        value_delimiter = ','
+    )]
     disable_admission_plugins: Vec<String>,
     /// AdmissionConfiguration (apiserver.config.k8s.io/v1) with plugin settings. [scope: cluster]
     #[arg(long, value_name = "FILE")]
@@ -45,14 +55,20 @@ pub struct Admission {
 impl Args {
     /// What the flags and their file describe.
     pub fn read(&self, gates: &FeatureGates) -> Result<Admission> {
-        let chain = AdmissionChain::new(&self.enable_admission_plugins, &self.disable_admission_plugins)
-            .context("--enable-admission-plugins, --disable-admission-plugins")?;
         let chain =
-            GATED.iter().filter(|(_, gate)| !gates.enabled(*gate)).fold(chain, |chain, (name, _)| chain.without(name));
+            AdmissionChain::new(&self.enable_admission_plugins, &self.disable_admission_plugins)
+                .context("--enable-admission-plugins, --disable-admission-plugins")?;
+        let chain = GATED
+            .iter()
+            .filter(|(_, gate)| !gates.enabled(*gate))
+            .fold(chain, |chain, (name, _)| chain.without(name));
         let mut settings = match &self.admission_control_config_file {
             Some(path) => {
                 let files = FilesBeside(path.clone());
-                let read = || AdmissionSettings::read(&std::fs::read(path)?, &chain, &files).map_err(Error::msg);
+                let read = || {
+                    AdmissionSettings::read(&std::fs::read(path)?, &chain, &files)
+                        .map_err(Error::msg)
+                };
                 read().with_context(|| path.display().to_string())?
             }
             None => AdmissionSettings::default(),

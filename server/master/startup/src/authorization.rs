@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Error, Result, bail, ensure};
 use api_duration::flag;
-use api_rest::access::{AbacPolicy, Authorizer, Authorizers, ReviewWebhook, WebhookAuthorizer, read_authorizers};
+use api_rest::access::{
+    AbacPolicy, Authorizer, Authorizers, ReviewWebhook, WebhookAuthorizer, read_authorizers,
+};
 
 use crate::webhook_config::{self, FilesBeside};
 
@@ -53,10 +55,18 @@ impl Args {
     /// The authorizers, and the file that they are reloaded from.
     pub(super) fn read(&self) -> Result<(Authorizers, Option<ConfigFile>)> {
         let policy = self.authorization_policy_file.as_deref();
-        let policy = policy.map(|path| read_policy(path).with_context(|| path.display().to_string())).transpose()?;
-        let file = self.authorization_config.clone().map(|path| ConfigFile { path, policy: policy.clone() });
+        let policy = policy
+            .map(|path| read_policy(path).with_context(|| path.display().to_string()))
+            .transpose()?;
+        let file = self
+            .authorization_config
+            .clone()
+            .map(|path| ConfigFile { path, policy: policy.clone() });
         let chain = match &file {
-            Some(_) if !self.authorization_mode.is_empty() || self.authorization_webhook_config_file.is_some() => {
+            Some(_)
+                if !self.authorization_mode.is_empty()
+                    || self.authorization_webhook_config_file.is_some() =>
+            {
                 bail!(
                     "--authorization-config cannot be used with --authorization-mode or --authorization-webhook-config-file"
                 )
@@ -65,7 +75,10 @@ impl Args {
             None => self.of_modes(policy.as_ref()).context("--authorization-mode")?,
         };
         let has_abac = chain.iter().any(|authorizer| matches!(authorizer, Authorizer::Abac(_)));
-        ensure!(policy.is_none() || has_abac, "--authorization-policy-file needs the authorizer ABAC");
+        ensure!(
+            policy.is_none() || has_abac,
+            "--authorization-policy-file needs the authorizer ABAC"
+        );
         Ok((Authorizers::new(chain), file))
     }
 
@@ -89,7 +102,8 @@ impl Args {
 
     fn webhook(&self, kubeconfig: &Path) -> Result<Authorizer> {
         let asked = ReviewWebhook {
-            webhook: webhook_config::read(kubeconfig).with_context(|| kubeconfig.display().to_string())?,
+            webhook: webhook_config::read(kubeconfig)
+                .with_context(|| kubeconfig.display().to_string())?,
             granted_ttl: self.authorization_webhook_cache_authorized_ttl,
             refused_ttl: self.authorization_webhook_cache_unauthorized_ttl,
         };
@@ -107,7 +121,8 @@ impl ConfigFile {
     }
 
     fn parse(&self, file: &[u8]) -> Result<Vec<Authorizer>> {
-        read_authorizers(file, self.policy.as_ref(), &FilesBeside(self.path.clone())).map_err(Error::msg)
+        read_authorizers(file, self.policy.as_ref(), &FilesBeside(self.path.clone()))
+            .map_err(Error::msg)
     }
 
     /// Replaces the authorizers whenever the file changes.
@@ -119,7 +134,11 @@ impl ConfigFile {
 
 /// Applies a configuration file whenever it changes, for ever. A file with a mistake changes nothing, and is tried again: a
 /// kubeconfig that it names may still be on its way.
-pub(super) async fn reload_on_change(path: PathBuf, subject: &'static str, apply: impl Fn(&[u8]) -> Result<()>) {
+pub(super) async fn reload_on_change(
+    path: PathBuf,
+    subject: &'static str,
+    apply: impl Fn(&[u8]) -> Result<()>,
+) {
     let mut in_force = None::<Vec<u8>>;
     let mut last_error = String::new();
     loop {
@@ -160,13 +179,19 @@ mod tests {
             ("--authorization-mode=RBAC,RBAC", "RBAC is named twice"),
             ("--authorization-mode=ABAC", "ABAC needs --authorization-policy-file"),
             ("--authorization-mode=Webhook", "must be used together"),
-            ("--authorization-mode=RBAC --authorization-webhook-config-file=k", "must be used together"),
+            (
+                "--authorization-mode=RBAC --authorization-webhook-config-file=k",
+                "must be used together",
+            ),
             ("--authorization-mode=RBAC --authorization-config=c", "cannot be used with"),
         ] {
             let command = Args::augment_args(clap::Command::new("server").no_binary_name(true));
             let args = Args::from_arg_matches(&command.get_matches_from(flags.split(' '))).unwrap();
             let found = args.read().err().map(|error| format!("{error:#}")).unwrap_or_default();
-            assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{flags}: {found}");
+            assert!(
+                found.contains(expected) && found.is_empty() == expected.is_empty(),
+                "{flags}: {found}"
+            );
         }
     }
 }

@@ -34,12 +34,15 @@ pub type MetricsWriter = Box<dyn Fn(&mut MetricsPage) + Send + Sync>;
 /// The API of a master. Beside Kubernetes' API the objects of that API are for reading only.
 pub(crate) fn api(memory: MemoryPools, registry_is_free: bool) -> Arc<EtcdApi> {
     let read_only = (!registry_is_free).then(|| Bytes::from_static(b"/registry/"));
-    EtcdMember { node: memory.node.clone(), memory, more_metrics: None }.into_api(read_only, Settings::default())
+    EtcdMember { node: memory.node.clone(), memory, more_metrics: None }
+        .into_api(read_only, Settings::default())
 }
 
 /// Refuses to start an empty store in a directory that has the data of etcd or of `trireme etcd`.
 pub(crate) fn check_data_dir(directory: &Path) -> Result<()> {
-    let is_etcds = ["member/snap", "member/wal", "trireme/identity"].iter().any(|name| directory.join(name).exists());
+    let is_etcds = ["member/snap", "member/wal", "trireme/identity"]
+        .iter()
+        .any(|name| directory.join(name).exists());
     ensure!(
         !is_etcds || Identity::read(directory)?.is_some(),
         "{} has etcd's data: serve it with `trireme etcd` and etcd's flags, or choose another --data-dir",
@@ -58,8 +61,12 @@ pub fn serve(
 ) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
         let memory = MemoryPools { node: node.clone(), requests: Arc::default(), api: None };
-        let api = EtcdMember { node: node.clone(), memory: memory.clone(), more_metrics: Some(more_metrics) }
-            .into_api(None, settings);
+        let api = EtcdMember {
+            node: node.clone(),
+            memory: memory.clone(),
+            more_metrics: Some(more_metrics),
+        }
+        .into_api(None, settings);
         let mut tasks = Tasks::default();
         tasks.spawn_background(memory.guard(false));
         tasks.spawn_background(readiness::notify_systemd(node.clone(), None));
@@ -114,7 +121,14 @@ impl EtcdMember {
         let store = self.node.clone();
         let cluster_id = store.cluster_id().to_owned();
         let memory = self.memory.requests.clone();
-        EtcdApi::new(server_etcd::Options { store, member: Arc::new(self), cluster_id, read_only, settings, memory })
+        EtcdApi::new(server_etcd::Options {
+            store,
+            member: Arc::new(self),
+            cluster_id,
+            read_only,
+            settings,
+            memory,
+        })
     }
 }
 
@@ -132,7 +146,11 @@ impl LocalMember for EtcdMember {
             "Proposals that timed out.",
             metrics.propose_timeouts.load(Relaxed),
         );
-        page.gauge("etcd_server_proposals_committed_total", "The committed log index.", raft.committed_index);
+        page.gauge(
+            "etcd_server_proposals_committed_total",
+            "The committed log index.",
+            raft.committed_index,
+        );
         page.gauge(
             "etcd_server_proposals_pending",
             "Log entries not yet committed.",
@@ -140,16 +158,29 @@ impl LocalMember for EtcdMember {
         );
         for (name, help, durations) in [
             ("etcd_disk_wal_fsync_duration_seconds", "Syncs of the log.", &metrics.fsync_us),
-            ("etcd_disk_backend_commit_duration_seconds", "Applying a batch of entries.", &metrics.apply_us),
+            (
+                "etcd_disk_backend_commit_duration_seconds",
+                "Applying a batch of entries.",
+                &metrics.apply_us,
+            ),
         ] {
-            page.family(name, "histogram", help).durations("", &durations.buckets(), durations.sum());
+            page.family(name, "histogram", help).durations(
+                "",
+                &durations.buckets(),
+                durations.sum(),
+            );
         }
         let pages = std::fs::read_to_string("/proc/self/statm").ok();
         let resident = pages.and_then(|text| text.split(' ').nth(1)?.parse::<u64>().ok());
-        page.gauge("process_resident_memory_bytes", "Bytes of memory.", resident.unwrap_or(0) * units::page_bytes());
+        page.gauge(
+            "process_resident_memory_bytes",
+            "Bytes of memory.",
+            resident.unwrap_or(0) * units::page_bytes(),
+        );
         page.family(MemoryPools::METRIC, "gauge", MemoryPools::HELP);
         for pool in self.memory.usage() {
-            for (quantity, bytes) in [("used", pool.used_bytes), ("capacity", pool.capacity_bytes)] {
+            for (quantity, bytes) in [("used", pool.used_bytes), ("capacity", pool.capacity_bytes)]
+            {
                 page.sample(&format!(r#"pool="{}",quantity="{quantity}""#, pool.name), bytes);
             }
         }
@@ -163,7 +194,9 @@ impl LocalMember for EtcdMember {
 
     fn move_leader(&self, to: u64, deadline: Instant) -> BoxFuture<'_, Result<(), Status>> {
         // A member that refuses takes over no later than one that does not answer.
-        Box::pin(async move { self.node.transfer(to, deadline).await.map_err(|e| failed(&e, Status::TIMEOUT)) })
+        Box::pin(async move {
+            self.node.transfer(to, deadline).await.map_err(|e| failed(&e, Status::TIMEOUT))
+        })
     }
 
     fn is_upgraded(&self) -> BoxFuture<'_, bool> {
@@ -178,14 +211,22 @@ impl LocalMember for EtcdMember {
 impl Membership for EtcdMember {
     fn list(&self, deadline: Instant) -> BoxFuture<'_, Result<Vec<store::Member>, Status>> {
         Box::pin(async move {
-            let status = self.node.cluster_status(deadline).await.map_err(|e| failed(&e, Status::TIMEOUT))?;
+            let status = self
+                .node
+                .cluster_status(deadline)
+                .await
+                .map_err(|e| failed(&e, Status::TIMEOUT))?;
             Ok(status.members.into_iter().map(|m| m.member).collect())
         })
     }
 
     fn voters(&self, deadline: Instant) -> BoxFuture<'_, Result<Vec<VoterHealth>, Status>> {
         Box::pin(async move {
-            let status = self.node.cluster_status(deadline).await.map_err(|e| failed(&e, Status::TIMEOUT))?;
+            let status = self
+                .node
+                .cluster_status(deadline)
+                .await
+                .map_err(|e| failed(&e, Status::TIMEOUT))?;
             let voters = status.members.iter().filter(|m| m.member.voter).map(|m| VoterHealth {
                 id: m.member.id,
                 is_alive: m.member.id == status.leader || m.silent < self.node.autopilot().fresh,
@@ -194,11 +235,19 @@ impl Membership for EtcdMember {
         })
     }
 
-    fn add(&self, peer_address: String, learner: bool, deadline: Instant) -> BoxFuture<'_, Result<u64, Status>> {
+    fn add(
+        &self,
+        peer_address: String,
+        learner: bool,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<u64, Status>> {
         let kind = if learner { MemberKind::Standby } else { MemberKind::Master };
         Box::pin(async move {
             let member = store::Member { peer_address, kind, ..store::Member::default() };
-            self.node.add_member(&member, deadline).await.map_err(|e| failed(&e, Status::PEER_URL_EXISTS))
+            self.node
+                .add_member(&member, deadline)
+                .await
+                .map_err(|e| failed(&e, Status::PEER_URL_EXISTS))
         })
     }
 
@@ -211,16 +260,28 @@ impl Membership for EtcdMember {
 
     fn promote(&self, id: u64, deadline: Instant) -> BoxFuture<'_, Result<(), Status>> {
         Box::pin(async move {
-            let status = self.node.cluster_status(deadline).await.map_err(|e| failed(&e, Status::TIMEOUT))?;
-            let member = status.members.iter().find(|m| m.member.id == id).ok_or(Status::MEMBER_NOT_FOUND)?;
+            let status = self
+                .node
+                .cluster_status(deadline)
+                .await
+                .map_err(|e| failed(&e, Status::TIMEOUT))?;
+            let member = status
+                .members
+                .iter()
+                .find(|m| m.member.id == id)
+                .ok_or(Status::MEMBER_NOT_FOUND)?;
             let policy = self.node.autopilot();
             let behind = status.last_index.saturating_sub(member.matched_index);
-            if member.member.name.is_empty() || member.silent >= policy.fresh || behind > policy.lag_entries {
+            if member.member.name.is_empty()
+                || member.silent >= policy.fresh
+                || behind > policy.lag_entries
+            {
                 return Err(Status::LEARNER_NOT_READY);
             }
             let promoted = self.node.promote(id, deadline).await;
-            let note =
-                promoted.map_err(|e| failed(&e, Status::new(Code::FailedPrecondition, format!("etcdserver: {e}"))))?;
+            let note = promoted.map_err(|e| {
+                failed(&e, Status::new(Code::FailedPrecondition, format!("etcdserver: {e}")))
+            })?;
             // It votes as soon as that keeps the number of voters odd.
             if note.is_empty() {
                 Ok(())
@@ -230,7 +291,12 @@ impl Membership for EtcdMember {
         })
     }
 
-    fn update(&self, id: u64, peer_address: String, deadline: Instant) -> BoxFuture<'_, Result<(), Status>> {
+    fn update(
+        &self,
+        id: u64,
+        peer_address: String,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<(), Status>> {
         Box::pin(async move {
             let updated = self.node.set_peer_address(id, &peer_address, deadline).await;
             updated.map_err(|e| failed(&e, Status::PEER_URL_EXISTS))

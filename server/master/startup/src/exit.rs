@@ -61,15 +61,17 @@ impl std::error::Error for Removed {}
 pub(super) async fn removal(node: &Arc<Node>) -> ExitReason {
     let id = node.id();
     let mut status = node.status();
-    let is_leaving =
-        |s: &StoreStatus| s.members.iter().any(|m| m.id == id && m.kind == MemberKind::Leaving && !m.voter);
+    let is_leaving = |s: &StoreStatus| {
+        s.members.iter().any(|m| m.id == id && m.kind == MemberKind::Leaving && !m.voter)
+    };
     // The log of a master that has left says that it is leaving, also when it is started again; but then it never gets ready.
     let mut was_ready = false;
     let over = status.wait_for(|s| {
         was_ready |= s.ready;
         s.removed || (was_ready && is_leaving(s))
     });
-    let reason = over.await.map(|now| if now.removed { ExitReason::Removed } else { ExitReason::Leaving });
+    let reason =
+        over.await.map(|now| if now.removed { ExitReason::Removed } else { ExitReason::Leaving });
     match reason {
         Ok(reason) => reason,
         // The store ends only with this process.

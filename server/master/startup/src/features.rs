@@ -41,12 +41,22 @@ impl Args {
     pub fn read(&self) -> Result<Features> {
         let (mut gates, mut runtime_config) = match self.feature_defaults {
             Defaults::Trireme => (FeatureGates::default(), RuntimeConfig::default()),
-            Defaults::KubeApiserver => (FeatureGates::kube_apiserver(), RuntimeConfig::kube_apiserver()),
+            Defaults::KubeApiserver => {
+                (FeatureGates::kube_apiserver(), RuntimeConfig::kube_apiserver())
+            }
         };
-        for gate in gates.set(&self.feature_gates.join(",")).map_err(Error::msg).context("--feature-gates")? {
+        for gate in gates
+            .set(&self.feature_gates.join(","))
+            .map_err(Error::msg)
+            .context("--feature-gates")?
+        {
             tracing::warn!(gate, "this feature gate has no effect in Trireme");
         }
-        for api in runtime_config.set(&self.runtime_config.join(",")).map_err(Error::msg).context("--runtime-config")? {
+        for api in runtime_config
+            .set(&self.runtime_config.join(","))
+            .map_err(Error::msg)
+            .context("--runtime-config")?
+        {
             tracing::warn!(api, "Trireme does not have this version of the API");
         }
         Ok(Features { gates, runtime_config })

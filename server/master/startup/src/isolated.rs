@@ -31,13 +31,19 @@ impl Isolated {
     /// Whether the controllers and the scheduler run, and have nothing to do but wait.
     pub fn is_idle(&self) -> bool {
         let status = self.manager.metrics.status();
-        let queued: usize = status.controllers.iter().map(|queue| queue.ready + queue.in_flight).sum();
-        !status.controllers.is_empty() && queued + status.scheduler.active + status.scheduler.in_flight == 0
+        let queued: usize =
+            status.controllers.iter().map(|queue| queue.ready + queue.in_flight).sum();
+        !status.controllers.is_empty()
+            && queued + status.scheduler.active + status.scheduler.in_flight == 0
     }
 
     /// The controllers whose writes are refused, each with the number of objects.
     pub fn failing(&self) -> Vec<(&'static str, usize)> {
         let queues = self.manager.metrics.status().controllers;
-        queues.iter().filter(|queue| queue.failing > 0).map(|queue| (queue.name, queue.failing)).collect()
+        queues
+            .iter()
+            .filter(|queue| queue.failing > 0)
+            .map(|queue| (queue.name, queue.failing))
+            .collect()
     }
 }

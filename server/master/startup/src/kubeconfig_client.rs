@@ -34,22 +34,29 @@ impl KubeconfigClient {
     /// # Errors
     /// When the kubeconfig cannot be read, or names no server.
     pub fn open(kubeconfig: &Path, context: Option<&str>, address: Option<&str>) -> Result<Self> {
-        let mut server = webhook_config::read_context(kubeconfig, context, std::io::stdin().is_terminal())
-            .with_context(|| kubeconfig.display().to_string())?;
+        let mut server =
+            webhook_config::read_context(kubeconfig, context, std::io::stdin().is_terminal())
+                .with_context(|| kubeconfig.display().to_string())?;
         if let Some(address) = address {
             server.url = format!("https://{address}");
         }
         if server.proxy.is_none()
             && let Some(url) = ProxyRules::from_environment().proxy_for(&server.url.parse()?)
         {
-            server.proxy = Some(Arc::new(webhook_config::proxy(&url).context("HTTPS_PROXY or HTTP_PROXY")?));
+            server.proxy =
+                Some(Arc::new(webhook_config::proxy(&url).context("HTTPS_PROXY or HTTP_PROXY")?));
         }
         // A master's own certificates are never shown: the kubeconfig names what is.
         let none = MasterIdentity {
             ca_pem: String::new(),
             pair: CertifiedKey { cert_pem: String::new(), key_pem: String::new() },
         };
-        let dialer = NetworkDialer::new(none, &Keyring::generate()?, None, Arc::new(AgentTunnels::default()))?;
+        let dialer = NetworkDialer::new(
+            none,
+            &Keyring::generate()?,
+            None,
+            Arc::new(AgentTunnels::default()),
+        )?;
         Ok(Self { server, dialer })
     }
 
@@ -71,7 +78,14 @@ impl KubeconfigClient {
                 certificate: credentials.certificate,
             });
             let port = url.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-            let peer = Peer { host, port, node: None, is_claimed: false, tls, proxy: server.proxy.clone() };
+            let peer = Peer {
+                host,
+                port,
+                node: None,
+                is_claimed: false,
+                tls,
+                proxy: server.proxy.clone(),
+            };
             // Rancher and other proxies serve a cluster below a path.
             let mut request = Request::get(format!("{}{path}", url.path().trim_end_matches('/')))
                 .header(header::ACCEPT, "application/json")

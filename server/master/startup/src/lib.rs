@@ -146,14 +146,16 @@ pub struct Options {
 /// Runs `trireme server`.
 pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
-        if let Some(address) = identity::clone::missing_address(&args.tls_dir, &args.peer_address()) {
+        if let Some(address) = identity::clone::missing_address(&args.tls_dir, &args.peer_address())
+        {
             anyhow::bail!(
                 "this master was installed at {address}, which this machine does not have. If its address has changed, run \
                  `trireme install --address NEW`. A clone of a master must not run"
             );
         }
         let directory = args.member_list_dir().to_owned();
-        let is_installed = args.tls_dir.with_file_name(trireme_backup::recovery::INSTALLATION).exists();
+        let is_installed =
+            args.tls_dir.with_file_name(trireme_backup::recovery::INSTALLATION).exists();
         let cluster_id = args.cluster_id.clone();
         // Joining can wait for ever, and a container's first process ignores signals that it does not handle.
         let mut stop = shutdown::on_signal()?;
@@ -161,7 +163,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             options = prepare(args) => options?,
             () = shutdown::requested(&mut stop) => return Ok(()),
         };
-        let member_list = MemberList::open(&directory, is_installed, cluster_id, &mut options.node)?;
+        let member_list =
+            MemberList::open(&directory, is_installed, cluster_id, &mut options.node)?;
         serve(options, Some(member_list), stop).await
     })
 }
@@ -176,8 +179,10 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
         if args.api_listen == args.peer_listen {
             errors.push(format!("--api-listen and --peer-listen are both {}", args.api_listen));
         }
-        let wrapping = errors
-            .collect(KeyWrapping::new(args.tls_dir.join("secrets.key"), args.encryption_provider_config.as_deref()));
+        let wrapping = errors.collect(KeyWrapping::new(
+            args.tls_dir.join("secrets.key"),
+            args.encryption_provider_config.as_deref(),
+        ));
         renewal::renew_due(&args.tls_dir);
         tokio::spawn(renewal::keep_renewed(args.tls_dir.clone()));
         let join_addresses = identity::join_addresses::choose(&args).await;
@@ -192,17 +197,20 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
         };
         let files = CredentialFiles::in_folder(&args.tls_dir);
         let credentials = errors.collect(files.read());
-        let authority = errors.collect(CertificateAuthority::open(&files.ca, &args.tls_dir.join("ca.key")));
+        let authority =
+            errors.collect(CertificateAuthority::open(&files.ca, &args.tls_dir.join("ca.key")));
         let keyring = match &wrapping {
             // The plugin may be a static pod, and the node starts only after this unit.
-            Some(wrapping) => {
-                errors.collect(systemd::waiting_for_peers("waiting for the KMS plugin", wrapping.open()).await)
-            }
+            Some(wrapping) => errors.collect(
+                systemd::waiting_for_peers("waiting for the KMS plugin", wrapping.open()).await,
+            ),
             None => None,
         };
         let access = errors.collect(args.access.read()).unwrap_or_default();
-        let store_disk =
-            trireme_backup::StoreDisk { data_dir: args.data_dir.clone(), reserve_bytes: args.disk_reserve };
+        let store_disk = trireme_backup::StoreDisk {
+            data_dir: args.data_dir.clone(),
+            reserve_bytes: args.disk_reserve,
+        };
         let backups = errors.collect(args.backups.plan(store_disk)).flatten();
         let scheduler = errors
             .collect(scheduler_config::read(args.scheduler, args.scheduler_config.as_deref()))
@@ -232,7 +240,11 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
             name: args.name,
             data_dir: args.data_dir,
             peer_listen: args.peer_listen,
-            initial_members: if is_founder { args.members.into_iter().map(|m| m.0).collect() } else { Vec::new() },
+            initial_members: if is_founder {
+                args.members.into_iter().map(|m| m.0).collect()
+            } else {
+                Vec::new()
+            },
             peers: args.peers,
             tls: peer_tls.subscribe(),
             keyring: keyring.clone(),
@@ -255,17 +267,24 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
                 memory_budget_bytes: args.memory_budget,
                 ..Limits::default()
             },
-            scrub: Scrub { every: Duration::from_secs(args.scrub_every), bytes_per_second: args.scrub_rate },
+            scrub: Scrub {
+                every: Duration::from_secs(args.scrub_every),
+                bytes_per_second: args.scrub_rate,
+            },
             member_list: Default::default(),
             autopilot: Autopilot {
-                fresh: Autopilot::default().fresh.max(Duration::from_millis(args.heartbeat_interval) * 4),
+                fresh: Autopilot::default()
+                    .fresh
+                    .max(Duration::from_millis(args.heartbeat_interval) * 4),
                 ..Autopilot::default()
             },
             level: args.level,
         };
         let api_listener = https_server::bind(args.api_listen).await?;
         let etcd = match &args.etcd_listen {
-            Some(url) => Some(EtcdPort::bind(url, args.store_only, &credentials.ca_pem, &credentials.api).await?),
+            Some(url) => Some(
+                EtcdPort::bind(url, args.store_only, &credentials.ca_pem, &credentials.api).await?,
+            ),
             None => None,
         };
         let mode = if args.store_only { Mode::StoreOnly } else { Mode::Kubernetes };
@@ -344,16 +363,27 @@ fn serve(
             given_settings,
             isolated,
         } = options;
-        std::fs::create_dir_all(&node.data_dir).with_context(|| format!("making {}", node.data_dir.display()))?;
+        std::fs::create_dir_all(&node.data_dir)
+            .with_context(|| format!("making {}", node.data_dir.display()))?;
         let (data_dir, name) = (node.data_dir.clone(), node.name.clone());
         let digests = settings::digests(&given_settings, &keyring);
         let certificates = Arc::new(ActiveCertificates::default());
         credentials.publish(&certificates);
-        let members = member_list.as_ref().map(|list| list.members(&node.initial_members)).unwrap_or_default();
+        let members = member_list
+            .as_ref()
+            .map(|list| list.members(&node.initial_members))
+            .unwrap_or_default();
         let hooks = Hooks::default();
-        let port = WaitingPort { name: &name, members, files: &files, lacks_data: hooks.lacks_data.subscribe() };
-        let opening = port
-            .beside(waiting_port::share(&api_listener), Box::pin(readiness::open_store(node, hooks, shares_machine)));
+        let port = WaitingPort {
+            name: &name,
+            members,
+            files: &files,
+            lacks_data: hooks.lacks_data.subscribe(),
+        };
+        let opening = port.beside(
+            waiting_port::share(&api_listener),
+            Box::pin(readiness::open_store(node, hooks, shares_machine)),
+        );
         let node = tokio::select! {
             started = Box::pin(opening) => started?,
             () = shutdown::requested(&mut stop) => return Ok(()),
@@ -387,10 +417,13 @@ fn serve(
         let mut api = router::build(&node, parts, mode)?;
         let api_port = api_listener.local_addr()?.port();
         let virtual_address = duties.virtual_address.map(|address| (address, api_port).into());
-        api.router = api.router.merge(trireme_operations::master_discovery::virtual_address_router(virtual_address));
+        api.router = api
+            .router
+            .merge(trireme_operations::master_discovery::virtual_address_router(virtual_address));
         api.router = api.router.merge(lineage::router(api.status.clone()));
         api.router = api.router.merge(settings::router(given_settings.clone()));
-        let api_tls = watch::Sender::new(api_tls(&ca.borrow(), &credentials.api, &access.authorities)?);
+        let api_tls =
+            watch::Sender::new(api_tls(&ca.borrow(), &credentials.api, &access.authorities)?);
         let tls = api_tls.subscribe();
         let etcd_tls = etcd.as_ref().and_then(EtcdPort::tls_sender);
         let reloader = Reloader {
@@ -409,7 +442,8 @@ fn serve(
         let mut tasks = Tasks::default();
         let pool = api.memory.requests.clone();
         tasks.spawn_background(api.memory.clone().guard(shares_machine));
-        let reports = trireme_operations::monitoring::cluster::backup_report_fetcher(api.status.clone());
+        let reports =
+            trireme_operations::monitoring::cluster::backup_report_fetcher(api.status.clone());
         tasks.spawn_background(comparison::start(api.status.clone(), given_settings, digests));
         tasks.spawn_background(lineage::search(api.status));
         if let Some(list) = member_list {
@@ -435,16 +469,21 @@ fn serve(
         };
         let (revocations, gate) = (node.revocations().clone(), CatchUpGate::of(node.status()));
         if let Some((listener, pair)) = second_api_port {
-            let (_, tls) = watch::channel(ApiTls::build(&credentials.ca_pem, &pair, &access.authorities)?);
+            let (_, tls) =
+                watch::channel(ApiTls::build(&credentials.ca_pem, &pair, &access.authorities)?);
             let (revocations, gate, routes) = (revocations.clone(), gate.clone(), routes.clone());
-            tasks
-                .spawn_server(|stop| https_server::serve(listener, tls, revocations, gate, routes, pool.clone(), stop));
+            tasks.spawn_server(|stop| {
+                https_server::serve(listener, tls, revocations, gate, routes, pool.clone(), stop)
+            });
         }
-        tasks
-            .spawn_server(|stop| https_server::serve(api_listener, tls, revocations, gate, routes, pool.clone(), stop));
+        tasks.spawn_server(|stop| {
+            https_server::serve(api_listener, tls, revocations, gate, routes, pool.clone(), stop)
+        });
         if let Some(port) = etcd {
             let etcd_api = etcd_member::api(api.memory, mode == Mode::StoreOnly);
-            tasks.spawn_server(|stop| port.serve(etcd_api, node.revocations().clone(), tracing, stop));
+            tasks.spawn_server(|stop| {
+                port.serve(etcd_api, node.revocations().clone(), tracing, stop)
+            });
         }
         if let Some(monitor) = api.node_monitor {
             tasks.spawn_background(monitor);
@@ -454,7 +493,11 @@ fn serve(
                 // An error: the starter no longer waits.
                 let _ = starter.send(Isolated::of(&manager));
             }
-            tasks.spawn_background(server_cloud::run(manager.store.clone(), manager.api.clone(), cloud));
+            tasks.spawn_background(server_cloud::run(
+                manager.store.clone(),
+                manager.api.clone(),
+                cloud,
+            ));
             tasks.spawn_background(manager.api.clone().keep_history());
             tasks.spawn_background(manager.api.clone().refresh_indexes());
             tasks.spawn_manager(|stop| manager_runtime::run(manager, ca, stop))?;
@@ -496,15 +539,21 @@ struct Reloader {
     active_ca: watch::Sender<ActiveCa>,
 }
 
-fn api_tls(ca: &ActiveCa, pair: &CertifiedKey, others: &ClientAuthorities) -> Result<Arc<dyn ServerTls>> {
-    let retired = ca.authority.iter().flat_map(|it| it.predecessors()).map(|earlier| earlier.pem).collect();
+fn api_tls(
+    ca: &ActiveCa,
+    pair: &CertifiedKey,
+    others: &ClientAuthorities,
+) -> Result<Arc<dyn ServerTls>> {
+    let retired =
+        ca.authority.iter().flat_map(|it| it.predecessors()).map(|earlier| earlier.pem).collect();
     ApiTls::build(&ca.ca_pem, pair, &ClientAuthorities { retired, ..others.clone() })
 }
 
 impl Reloader {
     fn reload(&self, files: &CredentialFiles) -> Result<()> {
         let new = files.read()?;
-        let authority = CertificateAuthority::open(&files.ca, &files.ca.with_extension("key"))?.map(Arc::new);
+        let authority =
+            CertificateAuthority::open(&files.ca, &files.ca.with_extension("key"))?.map(Arc::new);
         // `trireme dev` keeps the key elsewhere.
         let ca = new.active_ca(authority.or_else(|| self.active_ca.borrow().authority.clone()));
         let api = api_tls(&ca, &new.api, &self.authorities)?;

@@ -28,14 +28,23 @@ pub struct Args {
 }
 
 impl Args {
-    pub(super) fn start(self, tasks: &mut Tasks, node: &Arc<Node>, data_dir: &Path, api: Option<&Arc<Api>>) {
+    pub(super) fn start(
+        self,
+        tasks: &mut Tasks,
+        node: &Arc<Node>,
+        data_dir: &Path,
+        api: Option<&Arc<Api>>,
+    ) {
         let mut status = node.status();
         if let (Some(directory), Some(api)) = (self.manifests, api) {
-            let (known, identity) = (status.clone(), raft_node::Identity::read(data_dir).ok().flatten());
+            let (known, identity) =
+                (status.clone(), raft_node::Identity::read(data_dir).ok().flatten());
             let master = trireme_manifests::Master {
                 name: status.borrow().name.clone(),
                 birth: identity.map_or(0, |identity| identity.birth).to_string(),
-                members: Box::new(move || known.borrow().members.iter().map(|member| member.name.clone()).collect()),
+                members: Box::new(move || {
+                    known.borrow().members.iter().map(|member| member.name.clone()).collect()
+                }),
             };
             tasks.spawn_background(trireme_manifests::run(api.clone().router(), master, directory));
         }
@@ -44,7 +53,9 @@ impl Args {
             let node = node.clone();
             let has_quorum: virtual_address::QuorumCheck = Box::new(move |limit| {
                 let node = node.clone();
-                Box::pin(async move { node.read(ReadLevel::Linearizable, Instant::now() + limit).await.is_ok() })
+                Box::pin(async move {
+                    node.read(ReadLevel::Linearizable, Instant::now() + limit).await.is_ok()
+                })
             });
             tasks.spawn_background(virtual_address::hold(address, leads, has_quorum));
             tasks.spawn_background(async move {

@@ -20,7 +20,10 @@ use crate::request_signer::RequestSigner;
 pub async fn run(options: Options, mut ca: CaWatch, mut stop: watch::Receiver<bool>) {
     while !*stop.borrow() {
         let (ca_pem, end) = (ca.borrow().ca_pem.clone(), watch::Sender::new(false));
-        let manager = server_manager::run(Options { ca_pem: ca_pem.clone(), ..options.clone() }, end.subscribe());
+        let manager = server_manager::run(
+            Options { ca_pem: ca_pem.clone(), ..options.clone() },
+            end.subscribe(),
+        );
         let ends = async {
             tokio::select! {
                 () = shutdown::requested(&mut stop) => {}
@@ -79,8 +82,10 @@ impl Runtime for TokioRuntime {
 
     fn sign(&self, request: &Value, validity_s: Range<i64>) -> Result<String, String> {
         let authority = self.ca.borrow().authority.clone();
-        let authority = authority.ok_or("this master cannot sign certificates: its --tls-dir has no ca.key")?;
-        let signed = RequestSigner::of(&authority).and_then(|signer| signer.sign(request, validity_s));
+        let authority =
+            authority.ok_or("this master cannot sign certificates: its --tls-dir has no ca.key")?;
+        let signed =
+            RequestSigner::of(&authority).and_then(|signer| signer.sign(request, validity_s));
         signed.map(|pem| STANDARD.encode(pem)).map_err(|error| format!("{error:#}"))
     }
 }

@@ -39,7 +39,10 @@ impl TimerTransfer {
     /// Asks the leader; `None` when it does not answer.
     pub(crate) async fn fetch(&self) -> Option<Vec<TimerAge>> {
         let status = self.store.status().borrow().clone();
-        let leader = status.members.iter().find(|member| Some(member.id) == status.leader && member.id != status.id)?;
+        let leader = status
+            .members
+            .iter()
+            .find(|member| Some(member.id) == status.leader && member.id != status.id)?;
         match self.masters.client(&leader.api_address).ok()?.get(PATH).await {
             Ok(ages) => Some(api_json::from_value(ages).unwrap_or_default()),
             // A leader of an earlier release does not have the path.
@@ -50,7 +53,9 @@ impl TimerTransfer {
 
     /// Waits until another master asks.
     pub(crate) async fn next_request(&self) -> Reply {
-        let Some(reply) = self.requests.lock().await.recv().await else { return std::future::pending().await };
+        let Some(reply) = self.requests.lock().await.recv().await else {
+            return std::future::pending().await;
+        };
         reply
     }
 }
@@ -61,12 +66,18 @@ async fn serve(
 ) -> Result<Json<Vec<TimerAge>>, Status> {
     let identity = identity.ok_or_else(Status::unauthorized)?;
     if !identity.is_in(MASTERS_GROUP) && !identity.is_in(REPLICAS_GROUP) {
-        return Err(Status::not_authorized("only masters may read the controllers' timers".to_owned()));
+        return Err(Status::not_authorized(
+            "only masters may read the controllers' timers".to_owned(),
+        ));
     }
     let (reply, ages) = oneshot::channel();
     let ages = timeout(EPOCH_LIMIT, async {
         requests.send(reply).await.ok()?;
         ages.await.ok()
     });
-    ages.await.ok().flatten().map(Json).ok_or_else(|| Status::timeout("this master does not run the controllers"))
+    ages.await
+        .ok()
+        .flatten()
+        .map(Json)
+        .ok_or_else(|| Status::timeout("this master does not run the controllers"))
 }

@@ -4,7 +4,9 @@ use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
 use anyhow::{Result, ensure};
-use api_kinds::networking::cidr::{DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, IpNet, node_prefix_len, overlap};
+use api_kinds::networking::cidr::{
+    DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, IpNet, node_prefix_len, overlap,
+};
 use server_cloud::{AddressRange, ProviderChoice};
 
 /// The flags; the same on all masters.
@@ -35,19 +37,32 @@ pub struct Args {
 impl Args {
     /// Checks what the flags say together.
     pub(super) fn check(&self) -> Result<()> {
-        let services =
-            one_for_each_family("--service-cluster-ip-range", &self.service_cluster_ip_range, DEFAULT_SERVICE_RANGE)?;
+        let services = one_for_each_family(
+            "--service-cluster-ip-range",
+            &self.service_cluster_ip_range,
+            DEFAULT_SERVICE_RANGE,
+        )?;
         for pods in one_for_each_family("--cluster-cidr", &self.cluster_cidr, DEFAULT_POD_RANGE)? {
             let is_apart = services.iter().all(|services| !overlap(*services, pods));
-            ensure!(is_apart, "--cluster-cidr {pods} overlaps with --service-cluster-ip-range {services:?}");
+            ensure!(
+                is_apart,
+                "--cluster-cidr {pods} overlaps with --service-cluster-ip-range {services:?}"
+            );
         }
         let is_local = matches!(self.cloud_provider, ProviderChoice::Local);
-        ensure!(is_local || self.load_balancer_pool.is_empty(), "--load-balancer-pool needs --cloud-provider=local");
+        ensure!(
+            is_local || self.load_balancer_pool.is_empty(),
+            "--load-balancer-pool needs --cloud-provider=local"
+        );
         Ok(())
     }
 
     pub(super) fn cloud(self, virtual_address: Option<Ipv4Addr>) -> server_cloud::Settings {
-        server_cloud::Settings { provider: self.cloud_provider, pool: self.load_balancer_pool, virtual_address }
+        server_cloud::Settings {
+            provider: self.cloud_provider,
+            pool: self.load_balancer_pool,
+            virtual_address,
+        }
     }
 }
 
@@ -67,7 +82,8 @@ fn pod_range(text: &str) -> Result<IpNet, String> {
 }
 
 fn range(text: &str, prefix_lens: fn(IpNet) -> RangeInclusive<u8>) -> Result<IpNet, String> {
-    let range: IpNet = text.parse().map_err(|_| "expected a range such as 10.0.0.0/16 or fd00::/56")?;
+    let range: IpNet =
+        text.parse().map_err(|_| "expected a range such as 10.0.0.0/16 or fd00::/56")?;
     let allowed = prefix_lens(range);
     let refusal = || format!("expected a size from /{} to /{}", allowed.start(), allowed.end());
     allowed.contains(&range.prefix_len()).then(|| range.trunc()).ok_or_else(refusal)
@@ -75,12 +91,15 @@ fn range(text: &str, prefix_lens: fn(IpNet) -> RangeInclusive<u8>) -> Result<IpN
 
 fn port_range(text: &str) -> Result<(u16, u16), &'static str> {
     let parse = || {
-        let (first, second) = text.trim().split_once(['-', '+']).unwrap_or((text.trim(), text.trim()));
+        let (first, second) =
+            text.trim().split_once(['-', '+']).unwrap_or((text.trim(), text.trim()));
         let (first, second) = (first.parse::<u16>().ok()?, second.parse().ok()?);
         // A node port of 0 means "none", and clusters with 0-65535 exist.
         Some((first.max(1), if text.contains('+') { first.checked_add(second)? } else { second }))
     };
-    parse().filter(|(first, last)| first <= last).ok_or("expected ascending ports up to 65535, such as 30000-32767")
+    parse()
+        .filter(|(first, last)| first <= last)
+        .ok_or("expected ascending ports up to 65535, such as 30000-32767")
 }
 
 #[cfg(test)]
@@ -89,7 +108,9 @@ mod tests {
 
     #[test]
     fn port_ranges_have_kubernetes_forms() {
-        for (text, expected) in [("80-443", (80, 443)), ("80+10", (80, 90)), (" 80 ", (80, 80)), ("0-9", (1, 9))] {
+        for (text, expected) in
+            [("80-443", (80, 443)), ("80+10", (80, 90)), (" 80 ", (80, 80)), ("0-9", (1, 9))]
+        {
             assert_eq!(port_range(text), Ok(expected));
         }
         for text in ["", "0", "9-1", "1-65536", "65535+1", "1-2-3", "-1", "a"] {

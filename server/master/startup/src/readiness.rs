@@ -13,7 +13,11 @@ use trireme_process::systemd;
 const LEADER_LIMIT: Duration = Duration::from_secs(2);
 
 /// Opens the store. The first masters of a cluster wait for each other.
-pub(super) async fn open_store(config: NodeConfig, hooks: Hooks, shares_machine: bool) -> Result<Arc<Node>> {
+pub(super) async fn open_store(
+    config: NodeConfig,
+    hooks: Hooks,
+    shares_machine: bool,
+) -> Result<Arc<Node>> {
     let known = Identity::read(&config.data_dir)?.filter(|known| known.member != 0);
     // The members are not known yet: a cluster on one machine has up to five.
     if let Some(bytes) = share_bytes(if shares_machine { 5 } else { 1 }) {

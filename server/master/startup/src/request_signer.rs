@@ -7,7 +7,10 @@ use anyhow::{Context, Result, ensure};
 use api_json::Value;
 use api_kinds::certificates::x509::{AlternativeName, CertificateRequest};
 use api_kinds::path::items;
-use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, KeyUsagePurpose, SanType, SigningKey};
+use rcgen::{
+    CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, KeyUsagePurpose, SanType,
+    SigningKey,
+};
 use trireme_pki::certificates::CertificateInfo;
 use trireme_pki::{CertificateAuthority, key_formats};
 
@@ -27,7 +30,10 @@ impl RequestSigner {
     /// The signer with an authority's key.
     pub fn of(authority: &CertificateAuthority) -> Result<Self> {
         Ok(Self {
-            issuer: Issuer::from_ca_cert_pem(&authority.own.pem, key_formats::key_pair(authority.key_pem())?)?,
+            issuer: Issuer::from_ca_cert_pem(
+                &authority.own.pem,
+                key_formats::key_pair(authority.key_pem())?,
+            )?,
             not_after_s: CertificateInfo::read("", &authority.own.pem)?.not_after,
         })
     }
@@ -38,22 +44,32 @@ impl RequestSigner {
         let request = CertificateRequest::of(object)?;
         let time = |seconds: i64| (UNIX_EPOCH + Duration::from_secs(seconds.unsigned_abs())).into();
         let mut params = CertificateParams::default();
-        (params.not_before, params.not_after) = (time(validity_s.start), time(validity_s.end.min(self.not_after_s)));
-        params.subject_alt_names = request.alternative_names.iter().map(alternative_name).collect::<Result<_>>()?;
+        (params.not_before, params.not_after) =
+            (time(validity_s.start), time(validity_s.end.min(self.not_after_s)));
+        params.subject_alt_names =
+            request.alternative_names.iter().map(alternative_name).collect::<Result<_>>()?;
         params.use_authority_key_identifier_extension = true;
         for usage in items(&object["spec"], "usages").iter().filter_map(Value::as_str) {
             match usage {
                 "digital signature" => params.key_usages.push(KeyUsagePurpose::DigitalSignature),
                 "key encipherment" => params.key_usages.push(KeyUsagePurpose::KeyEncipherment),
-                "client auth" => params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth),
-                "server auth" => params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth),
+                "client auth" => {
+                    params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth)
+                }
+                "server auth" => {
+                    params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth)
+                }
                 other => anyhow::bail!("the usage {other} is not supported"),
             }
         }
         params.serial_number = Some(raft_node::Certificate::new_serial().into());
         let draft = params.signed_by(&KeyPair::generate()?, &self.issuer)?;
-        let block = pem::Pem::new("CERTIFICATE", self.with_requested_subject(draft.der(), request)?);
-        Ok(pem::encode_config(&block, pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF)))
+        let block =
+            pem::Pem::new("CERTIFICATE", self.with_requested_subject(draft.der(), request)?);
+        Ok(pem::encode_config(
+            &block,
+            pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF),
+        ))
     }
 
     /// A draft with the subject and the key of a request, byte for byte: rcgen writes one organization at most, and users are
@@ -63,7 +79,9 @@ impl RequestSigner {
         (fields[SUBJECT], fields[PUBLIC_KEY]) = (request.subject, request.public_key);
         let content = sequence(&fields);
         let signature = self.issuer.key().sign(&content)?;
-        let signature = yasna::construct_der(|writer| writer.write_bitvec_bytes(&signature, signature.len() * 8));
+        let signature = yasna::construct_der(|writer| {
+            writer.write_bitvec_bytes(&signature, signature.len() * 8)
+        });
         Ok(sequence(&[content, fields.swap_remove(ALGORITHM), signature]))
     }
 }
@@ -78,7 +96,9 @@ fn alternative_name(name: &AlternativeName) -> Result<SanType> {
 }
 
 fn elements(sequence: &[u8]) -> Result<Vec<Vec<u8>>> {
-    Ok(yasna::parse_der(sequence, |reader| reader.collect_sequence_of(|element| element.read_der()))?)
+    Ok(yasna::parse_der(sequence, |reader| {
+        reader.collect_sequence_of(|element| element.read_der())
+    })?)
 }
 
 fn sequence(elements: &[Vec<u8>]) -> Vec<u8> {

@@ -16,7 +16,9 @@ use server_manager::selection::{self, Selection};
 use trireme_backup::{BackupSource, BackupStatus};
 use trireme_https::middleware;
 use trireme_operations::monitoring::{self, MasterStatus};
-use trireme_operations::{ca_rotation, master_discovery, node_renewal, reencryption, revocation_check, ui};
+use trireme_operations::{
+    ca_rotation, master_discovery, node_renewal, reencryption, revocation_check, ui,
+};
 use trireme_outbound::{AgentTunnels, NetworkDialer};
 use trireme_pki::certificates::ActiveCertificates;
 use trireme_pki::credentials::MasterCredentials;
@@ -128,13 +130,21 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
     })?;
     let (tunnels, opened_tunnels) = AgentTunnels::new(store.status());
     let front_proxy_ca = inherited.front_proxy_ca.as_ref();
-    let dialer = NetworkDialer::new(credentials.identity(), &keyring, front_proxy_ca, Arc::new(tunnels.clone()))?;
+    let dialer = NetworkDialer::new(
+        credentials.identity(),
+        &keyring,
+        front_proxy_ca,
+        Arc::new(tunnels.clone()),
+    )?;
     let api = match mode {
         Mode::Kubernetes => {
             let members = node.clone();
             let all_know = Box::new(move |feature| members.levels().allow(feature));
-            let tokens = DerivedTokenKeys::from_keyring(&keyring, inherited.token_key.as_ref(), all_know)?;
-            let tokens = Arc::new(tokens.with_external(external_token_keys).with_kubernetes_ids(kubernetes_key_ids));
+            let tokens =
+                DerivedTokenKeys::from_keyring(&keyring, inherited.token_key.as_ref(), all_know)?;
+            let tokens = Arc::new(
+                tokens.with_external(external_token_keys).with_kubernetes_ids(kubernetes_key_ids),
+            );
             let access = AccessOptions { stores_defaults: true, ..access };
             let reached = |feature| {
                 let members = node.clone();
@@ -147,7 +157,9 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
                 api_rest::quorum::fail_fast(store.clone()),
                 api_rest::Config {
                     ca_pem: Arc::new(move || active.borrow().ca_pem.clone()),
-                    is_kms_healthy: Arc::new(move || keyring.kms_health().map(|health| health.is_ok())),
+                    is_kms_healthy: Arc::new(move || {
+                        keyring.kms_health().map(|health| health.is_ok())
+                    }),
                     issuer,
                     admission: admission.chain,
                     admission_settings: Arc::new(admission.settings),
@@ -158,13 +170,19 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
                     all_know_premises: reached(Feature::Premises),
                     all_know_request_ids: Arc::new(move || {
                         let member = member.clone();
-                        Box::pin(async move { member.levels().allow_once_known(Feature::RequestIds).await })
+                        Box::pin(async move {
+                            member.levels().allow_once_known(Feature::RequestIds).await
+                        })
                     }),
                     all_know_keyed_request_ids: reached(Feature::KeyedRequestIds),
                     history,
                     all_keep_history: reached(Feature::History),
                     access,
-                    dialer: if is_isolated { Arc::new(NoNetwork) } else { Arc::new(dialer.clone()) },
+                    dialer: if is_isolated {
+                        Arc::new(NoNetwork)
+                    } else {
+                        Arc::new(dialer.clone())
+                    },
                     service_ranges: network.service_cluster_ip_range.clone(),
                     node_ports: network.service_node_port_range.unwrap_or(config.node_ports),
                     pod_ranges: network.cluster_cidr.clone(),
@@ -192,7 +210,9 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         data_dir,
         identity: credentials.identity(),
     });
-    let router = monitoring::router(status.clone()).merge(master_discovery::router(store.clone())).merge(grpc);
+    let router = monitoring::router(status.clone())
+        .merge(master_discovery::router(store.clone()))
+        .merge(grpc);
     let Some(api) = api else {
         let router = middleware::impersonate(router).merge(monitoring::health_router(store));
         return Ok(ApiPort {
@@ -206,7 +226,11 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
             manager: None,
         });
     };
-    let router = router.merge(reencryption::router(store.clone(), backup_source.keyring.clone(), api.clone()));
+    let router = router.merge(reencryption::router(
+        store.clone(),
+        backup_source.keyring.clone(),
+        api.clone(),
+    ));
     let router = middleware::authenticate(router.merge(ui::router()), api.clone());
     let router = trireme_grpc::mark_audited(router).merge(revocation_check::router(node.clone()));
     let monitor = Monitor {
@@ -216,16 +240,43 @@ pub(super) fn build(node: &Arc<Node>, parts: Parts<'_>, mode: Mode) -> Result<Ap
         manager: metrics.clone(),
         masters: status.clone(),
     };
-    let node_monitor = controllers.includes(selection::NODE_LIFECYCLE).then(|| monitor.run(opened_tunnels).boxed());
+    let node_monitor = controllers
+        .includes(selection::NODE_LIFECYCLE)
+        .then(|| monitor.run(opened_tunnels).boxed());
     let router = router.merge(node_renewal::router(node.clone(), ca.clone()));
-    let router = trireme_upgrade::with_inbox(router.merge(ca_rotation::router(node.clone(), ca.clone(), tls_dir)));
-    let router =
-        router.merge(tunnels.router()).merge(trireme_grpc::objects_router(api.clone())).merge(api.clone().router());
+    let router = trireme_upgrade::with_inbox(router.merge(ca_rotation::router(
+        node.clone(),
+        ca.clone(),
+        tls_dir,
+    )));
+    let router = router
+        .merge(tunnels.router())
+        .merge(trireme_grpc::objects_router(api.clone()))
+        .merge(api.clone().router());
     let (timers, timers_route) = TimerTransfer::new(store.clone(), status.clone());
     let router = router.merge(timers_route);
-    let runtime = Arc::new(TokioRuntime { ca, timers, addresses: MemberAddresses::follow(node.status()) });
+    let runtime =
+        Arc::new(TokioRuntime { ca, timers, addresses: MemberAddresses::follow(node.status()) });
     let boot_id = node.boot_id();
-    let manager =
-        Some(server_manager::Options { store, api, runtime, boot_id, ca_pem, controllers, nodes, scheduler, metrics });
-    Ok(ApiPort { router, status, memory, dialer, backup_source, backup_status, node_monitor, manager })
+    let manager = Some(server_manager::Options {
+        store,
+        api,
+        runtime,
+        boot_id,
+        ca_pem,
+        controllers,
+        nodes,
+        scheduler,
+        metrics,
+    });
+    Ok(ApiPort {
+        router,
+        status,
+        memory,
+        dialer,
+        backup_source,
+        backup_status,
+        node_monitor,
+        manager,
+    })
 }

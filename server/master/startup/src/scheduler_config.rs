@@ -16,7 +16,8 @@ pub(super) fn read(is_on: bool, path: Option<&Path>) -> Result<SchedulerOptions>
     let parse = || {
         let file = std::fs::read(path)?;
         let document = yaml::read(&file, PlainScalars::Typed).map_err(Error::msg)?;
-        SchedulerOptions::new(&document.value).map_err(|fault| Error::msg(yaml::with_line(&file, &fault)))
+        SchedulerOptions::new(&document.value)
+            .map_err(|fault| Error::msg(yaml::with_line(&file, &fault)))
     };
     parse().with_context(|| format!("--scheduler-config {}", path.display()))
 }

@@ -54,7 +54,10 @@ impl Tasks {
 
     /// Starts the manager, which gets a receiver that turns true when it has to stop. It has threads of its own: on the
     /// API's, clients' requests would queue behind the hundreds of tasks of a rollout.
-    pub(super) fn spawn_manager<F>(&mut self, manager: impl FnOnce(watch::Receiver<bool>) -> F) -> Result<()>
+    pub(super) fn spawn_manager<F>(
+        &mut self,
+        manager: impl FnOnce(watch::Receiver<bool>) -> F,
+    ) -> Result<()>
     where
         F: Future<Output = ()> + Send + 'static,
     {

@@ -21,7 +21,11 @@ pub struct Args {
     )]
     issuers: Vec<String>,
     /// URL of the public keys for ServiceAccount tokens. [default: /openid/v1/jwks under the issuer] [scope: cluster]
-    #[arg(long = "service-account-jwks-uri", value_name = "URL", env = "TRIREME_SERVICE_ACCOUNT_JWKS_URI")]
+    #[arg(
+        long = "service-account-jwks-uri",
+        value_name = "URL",
+        env = "TRIREME_SERVICE_ACCOUNT_JWKS_URI"
+    )]
     jwks_uri: Option<String>,
     /// Accepted audiences of ServiceAccount tokens (`aud`). [default: the issuers] [scope: cluster]
     #[arg(long, value_name = "NAME", env = "TRIREME_API_AUDIENCES", value_delimiter = ',')]
@@ -45,7 +49,8 @@ impl Args {
             ensure!(!issuer.is_empty(), "--service-account-issuer is empty");
             // A bare name is an issuer too, without a place to get keys from.
             if issuer.contains(':') {
-                Url::parse(issuer).with_context(|| format!("--service-account-issuer {issuer} is not a URL"))?;
+                Url::parse(issuer)
+                    .with_context(|| format!("--service-account-issuer {issuer} is not a URL"))?;
             }
         }
         if let Some(uri) = &self.jwks_uri {
@@ -63,9 +68,9 @@ impl Args {
     pub fn external_keys(&self) -> Result<PublicKeys> {
         let mut keys = PublicKeys::default();
         for file in &self.key_files {
-            let added = std::fs::read(file)
-                .map_err(Into::into)
-                .and_then(|pem| keys.add(api_text::decode(&pem).as_deref().map_or(&pem, str::as_bytes)));
+            let added = std::fs::read(file).map_err(Into::into).and_then(|pem| {
+                keys.add(api_text::decode(&pem).as_deref().map_or(&pem, str::as_bytes))
+            });
             added.with_context(|| format!("--service-account-key-file {}", file.display()))?;
         }
         Ok(keys)

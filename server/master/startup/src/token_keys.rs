@@ -12,8 +12,9 @@ use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
 use ring::rsa::PublicKeyComponents;
 use ring::signature::{
-    ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, ED25519, EcdsaKeyPair, Ed25519KeyPair, KeyPair,
-    RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_SHA256, RsaKeyPair, UnparsedPublicKey,
+    ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, ED25519, EcdsaKeyPair,
+    Ed25519KeyPair, KeyPair, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_SHA256, RsaKeyPair,
+    UnparsedPublicKey,
 };
 use trireme_pki::keyring::Keyring;
 use trireme_pki::kubernetes_keys::{derived_token_keys, key_id};
@@ -52,16 +53,23 @@ impl DerivedTokenKeys {
     ///
     /// # Errors
     /// When the keyring holds a key that none can be derived from, or the inherited key is of another kind.
-    pub fn from_keyring(keyring: &Keyring, inherited: Option<&rcgen::KeyPair>, all_know: IsKnown) -> Result<Self> {
+    pub fn from_keyring(
+        keyring: &Keyring,
+        inherited: Option<&rcgen::KeyPair>,
+        all_know: IsKnown,
+    ) -> Result<Self> {
         let (random, derived) = (SystemRandom::new(), derived_token_keys(keyring)?);
         let ids: Vec<String> = inherited.into_iter().chain(&derived).map(key_id).collect();
         let keys = inherited.into_iter().chain(&derived).chain(&derived);
         let mut pairs = keys.map(|key| SigningKey::of(key, &random)).collect::<Result<Vec<_>>>()?;
         for seed in keyring.derived("service account tokens")? {
-            let pair = Ed25519KeyPair::from_seed_unchecked(&seed).ok().context("the seed has the wrong length")?;
+            let pair = Ed25519KeyPair::from_seed_unchecked(&seed)
+                .ok()
+                .context("the seed has the wrong length")?;
             pairs.push(SigningKey::EdDsa(pair));
         }
-        let public = pairs.iter().enumerate().map(|(place, pair)| pair.public(ids.get(place))).collect();
+        let public =
+            pairs.iter().enumerate().map(|(place, pair)| pair.public(ids.get(place))).collect();
         let (first_earlier, has_inherited) = (ids.len(), inherited.is_some());
         Ok(Self {
             pairs,
@@ -98,7 +106,11 @@ impl SigningKey {
             ensure!(exponent == [1, 0, 1], "the exponent of sa.key is not 65537");
             return Ok(Self::Rs256(pair));
         }
-        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, key.serialized_der(), random);
+        let pair = EcdsaKeyPair::from_pkcs8(
+            &ECDSA_P256_SHA256_FIXED_SIGNING,
+            key.serialized_der(),
+            random,
+        );
         pair.ok().map(Self::Es256).context("sa.key is neither RSA nor on P-256")
     }
 
@@ -107,7 +119,9 @@ impl SigningKey {
             // The first byte says that both coordinates follow.
             Self::Es256(pair) => (Algorithm::Es256, pair.public_key().as_ref()[1..].to_vec()),
             Self::EdDsa(pair) => (Algorithm::EdDsa, pair.public_key().as_ref().to_vec()),
-            Self::Rs256(pair) => (Algorithm::Rs256, PublicKeyComponents::<Vec<u8>>::from(pair.public()).n),
+            Self::Rs256(pair) => {
+                (Algorithm::Rs256, PublicKeyComponents::<Vec<u8>>::from(pair.public()).n)
+            }
         };
         let id = id.cloned().unwrap_or_else(|| URL_SAFE_NO_PAD.encode(digest(&SHA256, &bytes)));
         PublicKey { id, algorithm, bytes }
@@ -117,11 +131,14 @@ impl SigningKey {
 impl token::TokenKeys for DerivedTokenKeys {
     fn sign(&self, key_id: &str, message: &[u8]) -> Vec<u8> {
         let signature = match self.pair(key_id).expect("signed with one of the public keys") {
-            SigningKey::Es256(pair) => pair.sign(&self.random, message).map(|signature| signature.as_ref().to_vec()),
+            SigningKey::Es256(pair) => {
+                pair.sign(&self.random, message).map(|signature| signature.as_ref().to_vec())
+            }
             SigningKey::EdDsa(pair) => Ok(pair.sign(message).as_ref().to_vec()),
             SigningKey::Rs256(pair) => {
                 let mut signature = vec![0; pair.public().modulus_len()];
-                pair.sign(&RSA_PKCS1_SHA256, &self.random, message, &mut signature).map(|()| signature)
+                pair.sign(&RSA_PKCS1_SHA256, &self.random, message, &mut signature)
+                    .map(|()| signature)
             }
         };
         signature.expect("the system's randomness does not fail once it has begun")
@@ -132,7 +149,9 @@ impl token::TokenKeys for DerivedTokenKeys {
             Some(SigningKey::Es256(pair)) => {
                 UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, pair.public_key().as_ref())
             }
-            Some(SigningKey::EdDsa(pair)) => UnparsedPublicKey::new(&ED25519, pair.public_key().as_ref()),
+            Some(SigningKey::EdDsa(pair)) => {
+                UnparsedPublicKey::new(&ED25519, pair.public_key().as_ref())
+            }
             Some(SigningKey::Rs256(pair)) => {
                 UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, pair.public().as_ref())
             }
@@ -177,7 +196,10 @@ mod tests {
         };
         let (one, same, other) = (keys("a"), keys("a"), keys("b"));
         assert_eq!(one.public(), same.public());
-        assert_eq!(one.public().iter().map(|key| key.bytes.len()).collect::<Vec<_>>(), [64, 64, 32]);
+        assert_eq!(
+            one.public().iter().map(|key| key.bytes.len()).collect::<Vec<_>>(),
+            [64, 64, 32]
+        );
         for (key, of_other) in one.public().iter().zip(other.public()) {
             let signature = one.sign(&key.id, b"claims");
             assert!(same.verify(&key.id, b"claims", &signature), "{:?}", key.algorithm);
@@ -189,9 +211,15 @@ mod tests {
 
     #[test]
     fn new_tokens_name_a_key_that_all_masters_know() {
-        let (keyring, inherited) = (Keyring::generate().unwrap(), rcgen::KeyPair::generate().unwrap());
+        let (keyring, inherited) =
+            (Keyring::generate().unwrap(), rcgen::KeyPair::generate().unwrap());
         let signer = |level: Feature, inherited, is_asked| {
-            let keys = DerivedTokenKeys::from_keyring(&keyring, inherited, Box::new(move |it| it <= level)).unwrap();
+            let keys = DerivedTokenKeys::from_keyring(
+                &keyring,
+                inherited,
+                Box::new(move |it| it <= level),
+            )
+            .unwrap();
             let keys = keys.with_kubernetes_ids(is_asked);
             let key = keys.signing_key().unwrap();
             (keys.public().iter().position(|it| it == key).unwrap(), key.id.clone())
@@ -199,7 +227,10 @@ mod tests {
         assert_eq!(signer(Feature::Plain, None, true).0, 2);
         assert_eq!(signer(Feature::AtomicObjects, None, true).0, 1);
         assert_eq!(signer(Feature::Revocations, None, true).0, 1);
-        assert_eq!(signer(KUBERNETES_IDS, None, true).1, key_id(&derived_token_keys(&keyring).unwrap()[0]));
+        assert_eq!(
+            signer(KUBERNETES_IDS, None, true).1,
+            key_id(&derived_token_keys(&keyring).unwrap()[0])
+        );
         assert_eq!(signer(KUBERNETES_IDS, None, false).0, 1);
         assert_eq!(signer(Feature::Plain, Some(&inherited), false).1, key_id(&inherited));
     }
@@ -210,10 +241,17 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("keys");
         std::fs::write(&path, "1 AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\n").unwrap();
-        let keys = DerivedTokenKeys::from_keyring(&Keyring::open(&path).unwrap(), None, Box::new(|_| true)).unwrap();
+        let keys = DerivedTokenKeys::from_keyring(
+            &Keyring::open(&path).unwrap(),
+            None,
+            Box::new(|_| true),
+        )
+        .unwrap();
         let ids: Vec<&str> = keys.public().iter().map(|key| &*key.id).collect();
-        let (es256, ed25519) =
-            ("pITvhZQcb58w0FPeyzXkI8zDT-CR4MupKMKNZQQrOAo", "VuM8KxDH6rlSG9Q121b67rFJO8r8ohjkBvMT0tbGiJY");
+        let (es256, ed25519) = (
+            "pITvhZQcb58w0FPeyzXkI8zDT-CR4MupKMKNZQQrOAo",
+            "VuM8KxDH6rlSG9Q121b67rFJO8r8ohjkBvMT0tbGiJY",
+        );
         assert_eq!(ids[1..], [es256, ed25519]);
     }
 }

@@ -73,7 +73,8 @@ impl CaFollower {
     }
 
     async fn record(&self, recorded: &mut Option<NodeCredentials>) -> Result<()> {
-        let (ca_pem, cert_pem) = (trireme_pki::read_file(&self.ca)?, std::fs::read_to_string(&self.certificate)?);
+        let (ca_pem, cert_pem) =
+            (trireme_pki::read_file(&self.ca)?, std::fs::read_to_string(&self.certificate)?);
         let present = NodeCredentials::new(&ca_pem, &cert_pem)?;
         if recorded.as_ref() != Some(&present) {
             let text = api_json::to_string(&present)?;

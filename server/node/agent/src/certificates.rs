@@ -49,7 +49,11 @@ pub struct Flags {
 
 fn ttl_s(text: &str) -> Result<i32, String> {
     let seconds = api_duration::flag::seconds(text)?;
-    if seconds >= join::TTL_MIN_S { Ok(seconds) } else { Err("at least 10m is expected".to_owned()) }
+    if seconds >= join::TTL_MIN_S {
+        Ok(seconds)
+    } else {
+        Err("at least 10m is expected".to_owned())
+    }
 }
 
 /// The certificates of one node.
@@ -64,7 +68,13 @@ pub struct NodeCertificates {
 
 impl NodeCertificates {
     /// Joins the cluster with the token, unless the node has a certificate of that cluster which is neither expired nor revoked.
-    pub async fn open(node: String, api: Vec<String>, ca: &Path, tls_dir: PathBuf, flags: Flags) -> Result<Self> {
+    pub async fn open(
+        node: String,
+        api: Vec<String>,
+        ca: &Path,
+        tls_dir: PathBuf,
+        flags: Flags,
+    ) -> Result<Self> {
         let stem = tls_dir.join(&node);
         CertifiedKey::recover(&stem)?;
         CertifiedKey::recover(&tls_dir.join(SERVING))?;
@@ -81,7 +91,9 @@ impl NodeCertificates {
             if flags.token.is_none() {
                 return Err(error.context(missing()));
             }
-            tracing::warn!("the expired certificate was not renewed, so the token is used: {error:#}");
+            tracing::warn!(
+                "the expired certificate was not renewed, so the token is used: {error:#}"
+            );
         }
         let ca_pem = match trireme_pki::read_file(ca) {
             Err(_) if flags.token.is_some() || is_past(&stem, 100) => String::new(),
@@ -98,11 +110,19 @@ impl NodeCertificates {
         let this = Self { node, api, ca: ca.to_owned(), ca_pem, tls_dir, flags };
         // A refused certificate is renewed if its CA was retired while the node was off.
         if let Some(token) = &this.flags.token
-            && (new_ca.is_some() || (this.is_refused().await? && renew_expired(&this.api, ca, &stem).await.is_err()))
+            && (new_ca.is_some()
+                || (this.is_refused().await? && renew_expired(&this.api, ca, &stem).await.is_err()))
         {
-            let pair =
-                join::with_token(&this.node, &this.api, &this.ca_pem, token, this.flags.certificate_ttl_s).await?;
-            std::fs::create_dir_all(&this.tls_dir).with_context(|| format!("making {}", this.tls_dir.display()))?;
+            let pair = join::with_token(
+                &this.node,
+                &this.api,
+                &this.ca_pem,
+                token,
+                this.flags.certificate_ttl_s,
+            )
+            .await?;
+            std::fs::create_dir_all(&this.tls_dir)
+                .with_context(|| format!("making {}", this.tls_dir.display()))?;
             pair.replace(&stem)?;
             // Last, so that the node joins again after a crash.
             if let Some(new_ca) = new_ca {
@@ -130,10 +150,18 @@ impl NodeCertificates {
     }
 
     /// Renews the certificates and takes up new files, for ever. Returns TLS of the node's port.
-    pub fn keep_fresh(self: Arc<Self>, client: &Client, address: IpAddr) -> Result<watch::Receiver<Arc<ServerConfig>>> {
+    pub fn keep_fresh(
+        self: Arc<Self>,
+        client: &Client,
+        address: IpAddr,
+    ) -> Result<watch::Receiver<Arc<ServerConfig>>> {
         let (own, serving) = (self.tls_dir.join(&self.node), self.tls_dir.join(SERVING));
         let names = vec![self.node.clone(), address.to_string()];
-        let pair = if is_past(&serving, 100) { self_signed(names.clone())? } else { CertifiedKey::read(&serving)? };
+        let pair = if is_past(&serving, 100) {
+            self_signed(names.clone())?
+        } else {
+            CertifiedKey::read(&serving)?
+        };
         let (reloaded, config) = watch::channel(tls::api_server(&self.ca_pem, &pair)?);
         let (ca, stem) = (self.ca.clone(), serving.clone());
         let reload_port = move || {
@@ -142,7 +170,10 @@ impl NodeCertificates {
             Ok(())
         };
         let reload_client = client_reloader(client.clone(), self.ca.clone(), own.clone());
-        tokio::spawn(reload::watch_files(reload::key_files(&serving).to_vec(), reload_port.clone()));
+        tokio::spawn(reload::watch_files(
+            reload::key_files(&serving).to_vec(),
+            reload_port.clone(),
+        ));
         tokio::spawn(reload::watch_files(reload::key_files(&own).to_vec(), reload_client.clone()));
         let follower = CaFollower {
             client: client.clone(),
@@ -152,9 +183,19 @@ impl NodeCertificates {
             reload: Box::new(move || reload_port().and_then(|()| reload_client())),
             signer: watch::Sender::new(None),
         };
-        tokio::spawn(self.clone().renew(client.clone(), own, Vec::new(), follower.signer.subscribe()));
+        tokio::spawn(self.clone().renew(
+            client.clone(),
+            own,
+            Vec::new(),
+            follower.signer.subscribe(),
+        ));
         if self.flags.rotate_server_certificates {
-            tokio::spawn(self.clone().renew(client.clone(), serving, names, follower.signer.subscribe()));
+            tokio::spawn(self.clone().renew(
+                client.clone(),
+                serving,
+                names,
+                follower.signer.subscribe(),
+            ));
         }
         tokio::spawn(follower.run());
         tokio::spawn(known_masters::record(client.clone(), self.tls_dir.clone()));
@@ -176,11 +217,17 @@ impl NodeCertificates {
         let mut arrived_postdated = false;
         loop {
             let issuer = read(&certificate_file(&stem)).into_iter().next().map(|leaf| leaf.issuer);
-            let is_of_earlier_ca = signer.borrow_and_update().as_ref().is_some_and(|it| Some(it) != issuer.as_ref());
-            let is_of_retired_ca = is_of_earlier_ca && read(&self.ca).into_iter().all(|ca| Some(ca.subject) != issuer);
+            let is_of_earlier_ca =
+                signer.borrow_and_update().as_ref().is_some_and(|it| Some(it) != issuer.as_ref());
+            let is_of_retired_ca =
+                is_of_earlier_ca && read(&self.ca).into_iter().all(|ca| Some(ca.subject) != issuer);
             // For the client certificate the masters decide, because the clock that is wrong may be this node's.
             let is_postdated = !is_past(&stem, 0)
-                && if names.is_empty() { self.is_refused().await.unwrap_or(false) } else { !arrived_postdated };
+                && if names.is_empty() {
+                    self.is_refused().await.unwrap_or(false)
+                } else {
+                    !arrived_postdated
+                };
             let renewal = async {
                 if names.is_empty() && (is_of_retired_ca || is_postdated || is_past(&stem, 100)) {
                     return renew_expired(&self.api, &self.ca, &stem).await;
@@ -224,15 +271,21 @@ fn certificate_file(stem: &Path) -> PathBuf {
 }
 
 fn connect(api: &[String], ca_pem: String, pair: CertifiedKey, tls_dir: &Path) -> Result<Client> {
-    let client = Client::new(api_kube::Options::new(api.to_vec(), ca_pem, pair.cert_pem, pair.key_pem))?;
+    let client =
+        Client::new(api_kube::Options::new(api.to_vec(), ca_pem, pair.cert_pem, pair.key_pem))?;
     client.set_fallbacks(known_masters::read(tls_dir));
     Ok(client)
 }
 
 /// A function that gives the client the certificates that are in its files.
-pub fn client_reloader(masters: Client, ca: PathBuf, stem: PathBuf) -> impl Fn() -> Result<()> + Clone {
+pub fn client_reloader(
+    masters: Client,
+    ca: PathBuf,
+    stem: PathBuf,
+) -> impl Fn() -> Result<()> + Clone {
     move || {
-        let (ca_pem, pair, client) = (trireme_pki::read_file(&ca)?, CertifiedKey::read(&stem)?, masters.clone());
+        let (ca_pem, pair, client) =
+            (trireme_pki::read_file(&ca)?, CertifiedKey::read(&stem)?, masters.clone());
         // The two files were read whole and fit, or the client keeps what it has.
         tls::api_server(&ca_pem, &pair)?;
         tokio::spawn(async move {
@@ -248,19 +301,29 @@ pub fn client_reloader(masters: Client, ca: PathBuf, stem: PathBuf) -> impl Fn()
 async fn renew_expired(api: &[String], ca: &Path, stem: &Path) -> Result<()> {
     let ca_pem = trireme_pki::read_file(ca)?;
     let expired = CertifiedKey::read(stem)?;
-    let request = CertificateParams::default().serialize_request(&KeyPair::from_pem(&expired.key_pem)?)?.pem()?;
+    let request = CertificateParams::default()
+        .serialize_request(&KeyPair::from_pem(&expired.key_pem)?)?
+        .pem()?;
     let client = connect(api, ca_pem, expired.clone(), stem.parent().unwrap_or(stem))?;
-    let answer = client.create(NODE_RENEWAL_PATH, &request.into()).await.context("renewing the expired one")?;
+    let answer = client
+        .create(NODE_RENEWAL_PATH, &request.into())
+        .await
+        .context("renewing the expired one")?;
     CertifiedKey { cert_pem: api_json::from_value(answer)?, ..expired }.write(stem)
 }
 
 /// Whether a certificate is missing, or has lived this part of its time.
 fn is_past(stem: &Path, percent: i64) -> bool {
     let found = CertifiedKey::read(stem).and_then(|pair| CertificateInfo::read("", &pair.cert_pem));
-    found.ok().is_none_or(|c| now_us() / 1_000_000 >= c.not_before + (c.not_after - c.not_before) * percent / 100)
+    found.ok().is_none_or(|c| {
+        now_us() / 1_000_000 >= c.not_before + (c.not_after - c.not_before) * percent / 100
+    })
 }
 
 fn self_signed(names: Vec<String>) -> Result<CertifiedKey> {
     let key = KeyPair::generate()?;
-    Ok(CertifiedKey { cert_pem: CertificateParams::new(names)?.self_signed(&key)?.pem(), key_pem: key.serialize_pem() })
+    Ok(CertifiedKey {
+        cert_pem: CertificateParams::new(names)?.self_signed(&key)?.pem(),
+        key_pem: key.serialize_pem(),
+    })
 }

@@ -8,7 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use api_kube::{Client, Options};
 use api_types::certificates::{
-    CertificateSigningRequest, CertificateSigningRequestSpec, CertificateSigningRequestStatus, KeyUsage,
+    CertificateSigningRequest, CertificateSigningRequestSpec, CertificateSigningRequestStatus,
+    KeyUsage,
 };
 use api_types::core::Node;
 use api_types::{View, typed};
@@ -53,10 +54,12 @@ impl std::error::Error for NameTaken {}
 /// Fails if a Node has another machine's address, or is ready with another machine's id.
 pub fn check_name(node: &Node) -> Result<(), NameTaken> {
     let status = node.status();
-    let addresses: Vec<IpAddr> = status.addresses().iter().filter_map(|it| it.address().parse().ok()).collect();
+    let addresses: Vec<IpAddr> =
+        status.addresses().iter().filter_map(|it| it.address().parse().ok()).collect();
     let Some(&address) = addresses.first() else { return Ok(()) };
     let own_id = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
-    let runs_elsewhere = status.conditions().is_true("Ready") && status.node_info().machine_id() != own_id.trim();
+    let runs_elsewhere =
+        status.conditions().is_true("Ready") && status.node_info().machine_id() != own_id.trim();
     if runs_elsewhere || !addresses.into_iter().any(is_local) {
         return Err(NameTaken { name: node.metadata().name().to_owned(), address });
     }
@@ -65,7 +68,9 @@ pub fn check_name(node: &Node) -> Result<(), NameTaken> {
 
 /// Whether this machine has an address. Binding alone proves nothing under `ip_nonlocal_bind`; connecting sends no packet.
 pub fn is_local(address: IpAddr) -> bool {
-    UdpSocket::bind((address, 0)).and_then(|socket| socket.connect(SocketAddr::new(address, 1))).is_ok()
+    UdpSocket::bind((address, 0))
+        .and_then(|socket| socket.connect(SocketAddr::new(address, 1)))
+        .is_ok()
 }
 
 /// The CAs of the token's cluster, if that answers and has none of the `trusted` ones. A token from before a rotation gives `None`.
@@ -88,7 +93,8 @@ pub async fn with_token(
     let client = Client::new(Options::with_token(api.to_vec(), ca_pem.to_owned(), token.bearer()))?;
     let pair = request_certificate(&client, node, &[], ttl_s).await;
     let pair = pair.context("joining with the token, which may have expired")?;
-    let access = Options::new(api.to_vec(), ca_pem.to_owned(), pair.cert_pem.clone(), pair.key_pem.clone());
+    let access =
+        Options::new(api.to_vec(), ca_pem.to_owned(), pair.cert_pem.clone(), pair.key_pem.clone());
     match Client::new(access)?.get(&format!("/api/v1/nodes/{node}")).await {
         Err(error) if error.code() == 404 => {}
         found => check_name(Node::of(&found.context("checking that the node's name is free")?))?,
@@ -124,9 +130,12 @@ async fn signed(client: &Client, spec: CertificateSigningRequestSpec) -> Result<
     let request = typed!(CertificateSigningRequest {
         api_version: "certificates.k8s.io/v1", kind: "CertificateSigningRequest", metadata: { generate_name: "csr-" }, spec,
     });
-    let created = CertificateSigningRequest::from_json(client.create(REQUESTS, request.json()).await?);
+    let created =
+        CertificateSigningRequest::from_json(client.create(REQUESTS, request.json()).await?);
     let (name, mut pause) = (created.metadata().name(), POLL_MIN);
-    tracing::info!("waiting for the CertificateSigningRequest {name}: a leader with ca.key signs it");
+    tracing::info!(
+        "waiting for the CertificateSigningRequest {name}: a leader with ca.key signs it"
+    );
     loop {
         sleep(pause).await;
         let stored = client.get(&format!("{REQUESTS}/{name}")).await?;
@@ -134,7 +143,9 @@ async fn signed(client: &Client, spec: CertificateSigningRequestSpec) -> Result<
         if let Some(certificate) = status.text(CertificateSigningRequestStatus::CERTIFICATE) {
             return Ok(String::from_utf8(STANDARD.decode(certificate)?)?);
         }
-        if let Some(end) = status.conditions().iter().find(|c| matches!(c.type_(), "Denied" | "Failed")) {
+        if let Some(end) =
+            status.conditions().iter().find(|c| matches!(c.type_(), "Denied" | "Failed"))
+        {
             bail!("{name} is {}: {}", end.type_(), end.message());
         }
         pause = (pause * 2).min(POLL_MAX);

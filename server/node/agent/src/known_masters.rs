@@ -10,7 +10,11 @@ const FILE: &str = "masters";
 
 /// Their API addresses.
 pub fn read(tls_dir: &Path) -> Vec<String> {
-    std::fs::read_to_string(tls_dir.join(FILE)).unwrap_or_default().lines().map(str::to_owned).collect()
+    std::fs::read_to_string(tls_dir.join(FILE))
+        .unwrap_or_default()
+        .lines()
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Writes the file whenever the client learns of a change.

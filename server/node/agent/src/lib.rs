@@ -79,7 +79,11 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
             return reset_lineage(&args);
         }
         let api = args.cluster.masters()?;
-        if args.simulated { run_simulated(args, api, &ca).await } else { Box::pin(run_real(args, api, &ca)).await }
+        if args.simulated {
+            run_simulated(args, api, &ca).await
+        } else {
+            Box::pin(run_real(args, api, &ca)).await
+        }
     })
 }
 
@@ -87,7 +91,9 @@ fn reset_lineage(args: &Args) -> Result<()> {
     if !args.simulated {
         return LineageFile::in_root_dir(&args.real.kubelet.root_dir).reset();
     }
-    args.nodes.iter().try_for_each(|name| LineageFile::beside_certificate(&args.tls_dir.join(name)).reset())
+    args.nodes
+        .iter()
+        .try_for_each(|name| LineageFile::beside_certificate(&args.tls_dir.join(name)).reset())
 }
 
 async fn run_real(mut args: Args, api: Vec<String>, ca: &Path) -> Result<()> {
@@ -103,10 +109,18 @@ async fn run_real(mut args: Args, api: Vec<String>, ca: &Path) -> Result<()> {
     if args.real.clean_up {
         return real::clean_up(&args.real).await;
     }
-    let certificates =
-        NodeCertificates::open(args.nodes.remove(0), api, ca, args.tls_dir, args.real.certificates.clone()).await?;
+    let certificates = NodeCertificates::open(
+        args.nodes.remove(0),
+        api,
+        ca,
+        args.tls_dir,
+        args.real.certificates.clone(),
+    )
+    .await?;
     let shutdown = shutdown::on_signal()?;
-    let register = |registry: &mut Registry| registry.register_collector(Box::new(process_metrics::LeaseRenewals));
+    let register = |registry: &mut Registry| {
+        registry.register_collector(Box::new(process_metrics::LeaseRenewals))
+    };
     args.metrics.open(&certificates.ca_pem, register, shutdown.clone()).await?;
     real::run(args.real, certificates, shutdown).await
 }
@@ -125,5 +139,13 @@ async fn run_simulated(args: Args, api: Vec<String>, ca: &Path) -> Result<()> {
     let counts = Arc::<simulated::AgentMetrics>::default();
     let shown = counts.clone();
     args.metrics.open(&ca_pem, move |registry| shown.register(registry), shutdown.clone()).await?;
-    simulated::run(simulated::Options { api, ca_pem, nodes, behaviour: args.behaviour, counts, shutdown }).await
+    simulated::run(simulated::Options {
+        api,
+        ca_pem,
+        nodes,
+        behaviour: args.behaviour,
+        counts,
+        shutdown,
+    })
+    .await
 }

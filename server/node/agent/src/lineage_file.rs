@@ -46,8 +46,12 @@ impl LineageFile {
     pub(crate) fn reset(&self) -> Result<()> {
         let path = self.0.display();
         match std::fs::remove_file(&self.0) {
-            Ok(()) => say!("removed {path}; at its next start the node joins the first cluster that answers"),
-            Err(error) if error.kind() == ErrorKind::NotFound => say!("nothing to reset: {path} does not exist"),
+            Ok(()) => say!(
+                "removed {path}; at its next start the node joins the first cluster that answers"
+            ),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                say!("nothing to reset: {path} does not exist")
+            }
             Err(error) => return Err(error).with_context(|| format!("removing {path}")),
         }
         Ok(())

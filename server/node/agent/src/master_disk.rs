@@ -19,8 +19,13 @@ fn parse(text: &[u8]) -> Option<MasterDisk> {
         let value = settings.get(name)?;
         value.as_array().and_then(|values| values.last()).unwrap_or(value).as_str()
     };
-    let reserve_bytes = setting("disk-reserve").map_or(Ok(Limits::default().reserve_bytes), size_flag::bytes).ok()?;
-    Some(MasterDisk { data_dir: setting("data-dir")?.into(), reserve_bytes: reserve_bytes.try_into().ok()? })
+    let reserve_bytes = setting("disk-reserve")
+        .map_or(Ok(Limits::default().reserve_bytes), size_flag::bytes)
+        .ok()?;
+    Some(MasterDisk {
+        data_dir: setting("data-dir")?.into(),
+        reserve_bytes: reserve_bytes.try_into().ok()?,
+    })
 }
 
 #[cfg(test)]

@@ -63,7 +63,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         let ca_pem = trireme_pki::read_file(&args.ca)?;
         let stem = args.tls_dir.join(&node);
         let pair = CertifiedKey::read(&stem)?;
-        let client = Client::new(api_kube::Options::new(api.clone(), ca_pem, pair.cert_pem, pair.key_pem))?;
+        let client =
+            Client::new(api_kube::Options::new(api.clone(), ca_pem, pair.cert_pem, pair.key_pem))?;
         let mut files = reload::key_files(&stem).to_vec();
         files.push(args.ca.clone());
         tokio::spawn(reload::watch_files(files, client_reloader(client.clone(), args.ca, stem)));

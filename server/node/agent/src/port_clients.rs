@@ -22,25 +22,35 @@ const EARLIER_BUILD_RETRY: Duration = Duration::from_secs(30);
 /// The client of a connection whose handshake is over. A certificate about which no master answers counts as revoked.
 pub async fn identify(masters: Client, stream: TlsStream<TcpStream>) -> PortClient {
     let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    let Some(certificate) = leaf.and_then(|der| Certificate::parse(der)).filter(|read| !read.user.is_empty()) else {
+    let Some(certificate) =
+        leaf.and_then(|der| Certificate::parse(der)).filter(|read| !read.user.is_empty())
+    else {
         return PortClient { stream: Box::new(stream), identity: Box::new(|| None) };
     };
     let first = tokio::time::timeout(ANSWER_LIMIT, ask(&masters, &certificate, None)).await;
     let is_revoked = first.map_err(anyhow::Error::from).flatten().unwrap_or_else(|error| {
-        tracing::warn!(user = certificate.user, "cannot check whether a client's certificate is revoked: {error:#}");
+        tracing::warn!(
+            user = certificate.user,
+            "cannot check whether a client's certificate is revoked: {error:#}"
+        );
         true
     });
-    let changes =
-        stream::unfold((masters, certificate.clone(), is_revoked), |(masters, certificate, known)| async move {
+    let changes = stream::unfold(
+        (masters, certificate.clone(), is_revoked),
+        |(masters, certificate, known)| async move {
             loop {
                 match ask(&masters, &certificate, Some(known)).await {
-                    Ok(is_revoked) => return Some((is_revoked, (masters, certificate, is_revoked))),
+                    Ok(is_revoked) => {
+                        return Some((is_revoked, (masters, certificate, is_revoked)));
+                    }
                     Err(_) => tokio::time::sleep(RETRY).await,
                 }
             }
-        });
+        },
+    );
     let (stream, validity) = Guarded::new(stream, certificate.not_after_s, is_revoked, changes);
-    let identity = move || validity.is_valid().then(|| (certificate.user.clone(), certificate.groups.clone()));
+    let identity =
+        move || validity.is_valid().then(|| (certificate.user.clone(), certificate.groups.clone()));
     PortClient { stream: Box::new(stream), identity: Box::new(identity) }
 }
 

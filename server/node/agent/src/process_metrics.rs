@@ -14,11 +14,17 @@ use trireme_pki::certificates::CertificateInfo;
 use trireme_process::clock::now_us;
 
 /// client-go's bounds, in seconds.
-const REQUEST_BOUNDS: &[f64] = &[0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0, 60.0];
+const REQUEST_BOUNDS: &[f64] =
+    &[0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0, 60.0];
 
-static REQUESTS: Counter<2> = Counter::new("rest_client_requests_total", "Requests to the API.", ["code", "method"]);
-static REQUEST_TIMES: Histogram<1> =
-    Histogram::new("rest_client_request_duration_seconds", "Time until the API answers.", ["verb"], REQUEST_BOUNDS);
+static REQUESTS: Counter<2> =
+    Counter::new("rest_client_requests_total", "Requests to the API.", ["code", "method"]);
+static REQUEST_TIMES: Histogram<1> = Histogram::new(
+    "rest_client_request_duration_seconds",
+    "Time until the API answers.",
+    ["verb"],
+    REQUEST_BOUNDS,
+);
 pub static CLIENT_RENEWAL_ERRORS: Counter<0> = Counter::new(
     "kubelet_certificate_manager_client_expiration_renew_errors",
     "Failed renewals of the node's certificate.",
@@ -32,7 +38,10 @@ pub static SERVER_RENEWAL_ERRORS: Counter<0> = Counter::new(
 
 /// Counts a request to the API.
 pub fn count_request(method: &str, status: Option<u16>, time: Duration) {
-    REQUESTS.add([&status.map_or_else(|| "<error>".to_owned(), |status| status.to_string()), method], 1);
+    REQUESTS.add(
+        [&status.map_or_else(|| "<error>".to_owned(), |status| status.to_string()), method],
+        1,
+    );
     REQUEST_TIMES.observe([method], time);
 }
 
@@ -42,8 +51,18 @@ pub fn write(page: &mut Page) {
     for (name, help, value) in usage.gauges() {
         page.gauge(name, help, &[], value);
     }
-    page.counter("process_cpu_seconds_total", "Processor time, user and system", &[], usage.cpu_seconds);
-    page.gauge("trireme_build_info", "The build that runs", &[("version", env!("CARGO_PKG_VERSION"))], 1.0);
+    page.counter(
+        "process_cpu_seconds_total",
+        "Processor time, user and system",
+        &[],
+        usage.cpu_seconds,
+    );
+    page.gauge(
+        "trireme_build_info",
+        "The build that runs",
+        &[("version", env!("CARGO_PKG_VERSION"))],
+        1.0,
+    );
     for part in panic_boundary::Part::ALL {
         let help = "Panics that failed one request or one object, and did not stop the process";
         page.counter("trireme_panics_total", help, &[("part", part.name())], part.panics() as f64);
@@ -60,7 +79,9 @@ pub fn with_certificates([client, server]: [PathBuf; 2]) -> Source {
             ("kubelet_certificate_manager_client_ttl_seconds", &client, &CLIENT_RENEWAL_ERRORS),
             ("kubelet_certificate_manager_server_ttl_seconds", &server, &SERVER_RENEWAL_ERRORS),
         ] {
-            if let Ok(found) = CertificateInfo::read("", &std::fs::read_to_string(file).unwrap_or_default()) {
+            if let Ok(found) =
+                CertificateInfo::read("", &std::fs::read_to_string(file).unwrap_or_default())
+            {
                 let left_s = found.not_after - now_us() / 1_000_000;
                 page.gauge(name, "Time until the certificate expires.", &[], left_s as f64);
             }
@@ -76,9 +97,11 @@ pub struct LeaseRenewals;
 impl Collector for LeaseRenewals {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let (name, help) = ("trireme_agent_lease_renewals", "Renewals of the node's lease");
-        let (mut family, mut outcome) = (encoder.encode_descriptor(name, help, None, MetricType::Counter)?, Ok(()));
+        let (mut family, mut outcome) =
+            (encoder.encode_descriptor(name, help, None, MetricType::Counter)?, Ok(()));
         server_kubelet::LEASE_RENEWALS.each(|labels, count| {
-            outcome = outcome.and_then(|()| ConstCounter::new(count).encode(family.encode_family(&labels)?));
+            outcome = outcome
+                .and_then(|()| ConstCounter::new(count).encode(family.encode_family(&labels)?));
         });
         outcome
     }

@@ -34,18 +34,32 @@ pub struct Flags {
 }
 
 /// Runs the node until `stop` turns true. Its containers go on, unless the machine is shutting down.
-pub async fn run(flags: Flags, certificates: NodeCertificates, mut stop: watch::Receiver<bool>) -> Result<()> {
-    let (name, api, client) = (certificates.node.clone(), certificates.api.clone(), certificates.client()?);
-    let address = flags.node_ip.or_else(|| server_kubelet::default_address(&api)).unwrap_or(Ipv4Addr::LOCALHOST.into());
+pub async fn run(
+    flags: Flags,
+    certificates: NodeCertificates,
+    mut stop: watch::Receiver<bool>,
+) -> Result<()> {
+    let (name, api, client) =
+        (certificates.node.clone(), certificates.api.clone(), certificates.client()?);
+    let address = flags
+        .node_ip
+        .or_else(|| server_kubelet::default_address(&api))
+        .unwrap_or(Ipv4Addr::LOCALHOST.into());
     LineageFile::in_root_dir(&flags.kubelet.root_dir).attach(&client)?;
     client.observe(process_metrics::count_request);
     let (masters, certificate_files) = (client.clone(), certificates.files());
     let tls = ServerTls {
         config: Arc::new(certificates).keep_fresh(&client, address)?,
-        identify: Box::new(move |stream| Box::pin(super::port_clients::identify(masters.clone(), stream))),
+        identify: Box::new(move |stream| {
+            Box::pin(super::port_clients::identify(masters.clone(), stream))
+        }),
         routes: trireme_upgrade::serve,
     };
-    tokio::spawn(crate::registries::follow(client.clone(), name.clone(), flags.kubelet.root_dir.clone()));
+    tokio::spawn(crate::registries::follow(
+        client.clone(),
+        name.clone(),
+        flags.kubelet.root_dir.clone(),
+    ));
     let mut power_failure = signal(SignalKind::from_raw(rustix::process::Signal::POWER.as_raw()))?;
     let network = Network::start(server_network::Options {
         node: name.clone(),

@@ -69,7 +69,10 @@ struct Tls {
 impl Login {
     /// The entry of Docker's format; `None` for an empty login.
     fn entry(&self) -> Option<Value> {
-        let pair = self.username.as_ref().map(|user| format!("{user}:{}", self.password.as_deref().unwrap_or("")));
+        let pair = self
+            .username
+            .as_ref()
+            .map(|user| format!("{user}:{}", self.password.as_deref().unwrap_or("")));
         let auth = pair.map(|pair| STANDARD.encode(pair)).or_else(|| self.auth.clone());
         match &self.identity_token {
             Some(token) => Some(json!({"auth": auth, "identitytoken": token})),
@@ -101,16 +104,21 @@ impl<'a> Endpoint<'a> {
     fn parse(text: &'a str) -> Self {
         let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
         let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let is_plain = host
-            .rsplit_once(':')
-            .is_some_and(|(name, port)| matches!(name, "localhost" | "127.0.0.1" | "[::1]") && port != "443");
+        let is_plain = host.rsplit_once(':').is_some_and(|(name, port)| {
+            matches!(name, "localhost" | "127.0.0.1" | "[::1]") && port != "443"
+        });
         let default = if is_plain { "http" } else { "https" };
-        Self { scheme: if scheme.is_empty() { default } else { scheme }, host, path: path.trim_end_matches('/') }
+        Self {
+            scheme: if scheme.is_empty() { default } else { scheme },
+            host,
+            path: path.trim_end_matches('/'),
+        }
     }
 
     /// A JSON string is a TOML string.
     fn quoted_url(&self) -> String {
-        Value::from(format!("{}://{}{}", self.scheme, endpoint_of(self.host), self.path)).to_string()
+        Value::from(format!("{}://{}{}", self.scheme, endpoint_of(self.host), self.path))
+            .to_string()
     }
 
     fn has_default_path(&self) -> bool {
@@ -131,9 +139,11 @@ impl Registries {
     /// Reads and checks a file.
     pub fn parse(text: &[u8]) -> Result<Self> {
         let value = yaml::read(text, PlainScalars::Text).map_err(anyhow::Error::msg)?.value;
-        let this: Self = if value.is_null() { Self::default() } else { api_json::from_value(value)? };
+        let this: Self =
+            if value.is_null() { Self::default() } else { api_json::from_value(value)? };
         for name in this.names() {
-            let is_host = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte));
+            let is_host =
+                name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte));
             ensure!(
                 name == "*" || (is_host && !name.is_empty() && !name.starts_with('.')),
                 "{name:?} is not the host name of a registry"
@@ -164,25 +174,30 @@ impl Registries {
 
     /// All registries and mirrors that the file names. No other gets a login: any pod can name any registry.
     fn hosts(&self) -> impl Iterator<Item = &str> {
-        let mirrors = self.names().flat_map(|name| self.endpoints(name)).map(|endpoint| endpoint.host);
+        let mirrors =
+            self.names().flat_map(|name| self.endpoints(name)).map(|endpoint| endpoint.host);
         self.names().chain(mirrors).filter(|host| *host != "*").map(registry_at)
     }
 
     /// As in k3s, a registry with a login or TLS settings of its own does not use the mirrors of `*`.
     fn mirror(&self, name: &str) -> Option<&Mirror> {
         let find = |name| self.mirrors.as_ref()?.get(name)?.as_ref();
-        let is_private = self.own_config(name).is_some_and(|config| config.auth.is_some() || config.tls.is_some());
+        let is_private = self
+            .own_config(name)
+            .is_some_and(|config| config.auth.is_some() || config.tls.is_some());
         if is_private { find(name) } else { find(name).or_else(|| find("*")) }
     }
 
     fn endpoints(&self, name: &str) -> Vec<Endpoint<'_>> {
-        let texts = self.mirror(name).and_then(|mirror| mirror.endpoint.as_deref()).unwrap_or_default();
+        let texts =
+            self.mirror(name).and_then(|mirror| mirror.endpoint.as_deref()).unwrap_or_default();
         texts.iter().map(|text| Endpoint::parse(text)).collect()
     }
 
     /// An empty entry counts: it exempts its host from `*`.
     fn own_config(&self, host: &str) -> Option<&Config> {
-        let entries = self.configs.iter().flatten().filter(|(key, _)| registry_of(key) == registry_at(host));
+        let entries =
+            self.configs.iter().flatten().filter(|(key, _)| registry_of(key) == registry_at(host));
         let (_, config) = entries.max_by_key(|(_, config)| config.is_some())?;
         Some(config.as_ref().unwrap_or(&Config { auth: None, tls: None }))
     }
@@ -197,11 +212,13 @@ impl Registries {
         let mut mirrors = self.endpoints(name);
         let rules = self.mirror(name).and_then(|mirror| mirror.rewrite.as_ref());
         if let Some(rules) = rules.filter(|rules| !rules.is_empty()) {
-            let rewrite = Rewrite::new(name, rules).with_context(|| format!("mirrors.{name}.rewrite"))?;
+            let rewrite =
+                Rewrite::new(name, rules).with_context(|| format!("mirrors.{name}.rewrite"))?;
             mirrors.retain(|mirror| !mirror.is_default_of(name));
             if let Some(last) = mirrors.last() {
                 // Without a server, containerd would look the alias up in DNS.
-                let server = format!("server = {}\n{}", last.quoted_url(), self.endpoint_keys(last)?);
+                let server =
+                    format!("server = {}\n{}", last.quoted_url(), self.endpoint_keys(last)?);
                 let of_alias = format!("{MARK}{server}{}", self.host_tables(&mirrors)?);
                 let own = head + &rewrite.comment() + &self.host_tables(&[])?;
                 return Ok(vec![(rewrite.alias, of_alias), (name.to_owned(), own)]);
@@ -217,7 +234,11 @@ impl Registries {
         for mirror in mirrors {
             let url = mirror.quoted_url();
             if seen.insert(url.clone()) {
-                write!(text, "[host.{url}]\ncapabilities = [\"pull\", \"resolve\"]\n{}", self.endpoint_keys(mirror)?)?;
+                write!(
+                    text,
+                    "[host.{url}]\ncapabilities = [\"pull\", \"resolve\"]\n{}",
+                    self.endpoint_keys(mirror)?
+                )?;
             }
         }
         // containerd 1.6 fails on a file without this table.
@@ -231,12 +252,18 @@ impl Registries {
 
     fn tls_keys(&self, host: &str) -> Result<String> {
         let mut text = String::new();
-        let Some(tls) = self.config(host).and_then(|config| config.tls.as_ref()) else { return Ok(text) };
+        let Some(tls) = self.config(host).and_then(|config| config.tls.as_ref()) else {
+            return Ok(text);
+        };
         if let Some(ca) = &tls.ca_file {
             writeln!(text, "ca = {}", json!(ca))?;
         }
         if let Some(certificate) = &tls.cert_file {
-            writeln!(text, "client = {}", json!([[certificate, tls.key_file.as_deref().unwrap_or("")]]))?;
+            writeln!(
+                text,
+                "client = {}",
+                json!([[certificate, tls.key_file.as_deref().unwrap_or("")]])
+            )?;
         }
         if tls.skips_verification()? {
             text.push_str("skip_verify = true\n");
@@ -245,11 +272,16 @@ impl Registries {
     }
 
     fn write(&self, root_dir: &Path) -> Result<()> {
-        let file = |name: &str| root_dir.join("certs.d").join(name.replace('*', "_default")).join("hosts.toml");
-        let is_foreign = |path: &Path| fs::read_to_string(path).is_ok_and(|text| !text.starts_with(MARK));
+        let file = |name: &str| {
+            root_dir.join("certs.d").join(name.replace('*', "_default")).join("hosts.toml")
+        };
+        let is_foreign =
+            |path: &Path| fs::read_to_string(path).is_ok_and(|text| !text.starts_with(MARK));
         let mut wanted = Vec::new();
         for name in self.names() {
-            wanted.extend(self.hosts_files(name)?.into_iter().map(|(name, text)| (file(&name), text)));
+            wanted.extend(
+                self.hosts_files(name)?.into_iter().map(|(name, text)| (file(&name), text)),
+            );
         }
         for folder in fs::read_dir(root_dir.join("certs.d")).into_iter().flatten().flatten() {
             let path = folder.path().join("hosts.toml");
@@ -263,7 +295,8 @@ impl Registries {
             fs::create_dir_all(path.parent().unwrap_or(root_dir))?;
             write_private(path, text.as_bytes())?;
         }
-        let login = |host: &str| Some((host.to_owned(), self.config(host)?.auth.as_ref()?.entry()?));
+        let login =
+            |host: &str| Some((host.to_owned(), self.config(host)?.auth.as_ref()?.entry()?));
         let logins: BTreeMap<String, Value> = self.hosts().filter_map(login).collect();
         let path = root_dir.join(server_kubelet::CLUSTER_LOGINS);
         if logins.is_empty() && !path.exists() {
@@ -275,7 +308,8 @@ impl Registries {
 
 /// Follows the Secret for ever. While it is faulty, the files stay as they are.
 pub(crate) async fn follow(client: Client, node: String, root_dir: PathBuf) {
-    let path = format!("/api/v1/namespaces/kube-system/secrets?fieldSelector=metadata.name={SECRET}");
+    let path =
+        format!("/api/v1/namespaces/kube-system/secrets?fieldSelector=metadata.name={SECRET}");
     let mut secrets = Reflector::new(&client, path);
     loop {
         let secret = match secrets.next().await {
@@ -322,7 +356,9 @@ configs:
     #[test]
     fn the_files_follow_the_secret_and_spare_the_administrators() {
         let root = tempfile::tempdir().unwrap();
-        let read = |name: &str| fs::read_to_string(root.path().join(format!("certs.d/{name}/hosts.toml"))).ok();
+        let read = |name: &str| {
+            fs::read_to_string(root.path().join(format!("certs.d/{name}/hosts.toml"))).ok()
+        };
         fs::create_dir_all(root.path().join("certs.d/own.example")).unwrap();
         fs::write(root.path().join("certs.d/own.example/hosts.toml"), "mine").unwrap();
 
@@ -337,7 +373,8 @@ override_path = true
 "#;
         assert_eq!(read("a.example").unwrap(), format!("{MARK}{expected}"));
         assert!(read("_default").unwrap().contains("https://all.example"));
-        let logins = || fs::read_to_string(root.path().join(server_kubelet::CLUSTER_LOGINS)).unwrap();
+        let logins =
+            || fs::read_to_string(root.path().join(server_kubelet::CLUSTER_LOGINS)).unwrap();
         assert_eq!(logins(), r#"{"auths":{"m.example:5000":{"auth":"dTowMTIz"}}}"#);
 
         Registries::default().write(root.path()).unwrap();
@@ -363,12 +400,15 @@ configs:
 
         let root = tempfile::tempdir().unwrap();
         registries.write(root.path()).unwrap();
-        let logins: Value =
-            api_json::from_slice(&fs::read(root.path().join(server_kubelet::CLUSTER_LOGINS)).unwrap()).unwrap();
-        let expected =
-            json!({"localhost:5000": {"auth": "dTpw"}, "private.example": {"auth": null, "identitytoken": "t"}});
+        let logins: Value = api_json::from_slice(
+            &fs::read(root.path().join(server_kubelet::CLUSTER_LOGINS)).unwrap(),
+        )
+        .unwrap();
+        let expected = json!({"localhost:5000": {"auth": "dTpw"}, "private.example": {"auth": null, "identitytoken": "t"}});
         assert_eq!((&logins["auths"], registries.warning()), (&expected, None));
-        assert!(Registries::parse(b"configs: {'*': {auth: {auth: dTpw}}}").unwrap().warning().is_some());
+        assert!(
+            Registries::parse(b"configs: {'*': {auth: {auth: dTpw}}}").unwrap().warning().is_some()
+        );
     }
 
     #[test]
@@ -377,8 +417,10 @@ configs:
         let files = Registries::parse(text).unwrap().hosts_files("a.example").unwrap();
         let alias = "rewrite-a.example-mirror.invalid";
         let url = "\"https://m.example\"";
-        let of_alias = format!("{MARK}server = {url}\n[host.{url}]\ncapabilities = [\"pull\", \"resolve\"]\n");
-        let own = format!("{MARK}# rewrite: {}\n[host]\n", json!({"alias": alias, "rules": {"x": "z"}}));
+        let of_alias =
+            format!("{MARK}server = {url}\n[host.{url}]\ncapabilities = [\"pull\", \"resolve\"]\n");
+        let own =
+            format!("{MARK}# rewrite: {}\n[host]\n", json!({"alias": alias, "rules": {"x": "z"}}));
         assert_eq!(files, [(alias.to_owned(), of_alias), ("a.example".to_owned(), own)]);
     }
 

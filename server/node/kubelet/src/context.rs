@@ -121,7 +121,11 @@ pub struct Context {
 pub fn cgroups(flags: &Flags, runtime: &Runtime) -> Cgroups {
     let driver = runtime.cgroup_driver.unwrap_or_else(|| flags.usable_cgroup_driver());
     if let Some(wanted) = flags.cgroup_driver.filter(|wanted| *wanted != driver) {
-        let why = if wanted == flags.usable_cgroup_driver() { "the runtime uses it" } else { "systemd is not running" };
+        let why = if wanted == flags.usable_cgroup_driver() {
+            "the runtime uses it"
+        } else {
+            "systemd is not running"
+        };
         tracing::warn!("the cgroup driver is {}, not {}: {why}", driver.name(), wanted.name());
     }
     Cgroups::new(&flags.cgroup_root).with_driver(driver)
@@ -129,7 +133,16 @@ pub fn cgroups(flags: &Flags, runtime: &Runtime) -> Cgroups {
 
 impl Context {
     pub fn new(options: Options, runtime: Runtime, tasks: &mut JoinSet<()>) -> Result<Self> {
-        let Options { name, address, version, flags, client, cluster_dns, process_metrics, master_disk } = options;
+        let Options {
+            name,
+            address,
+            version,
+            flags,
+            client,
+            cluster_dns,
+            process_metrics,
+            master_disk,
+        } = options;
         Ok(Self {
             address: address.to_string(),
             cgroups: cgroups(&flags, &runtime),
@@ -188,7 +201,12 @@ impl Context {
 
     /// An owner reference to the Node.
     pub fn node_reference(&self) -> OwnerReference {
-        typed!(OwnerReference { api_version: "v1", kind: "Node", name: self.name, uid: self.node().metadata().uid() })
+        typed!(OwnerReference {
+            api_version: "v1",
+            kind: "Node",
+            name: self.name,
+            uid: self.node().metadata().uid()
+        })
     }
 
     pub fn node_path(&self) -> String {

@@ -25,15 +25,17 @@ const RUNTIME_BOUNDS: &[f64] = &[
     745.058_059_692_382_8,
 ];
 const START_BOUNDS: &[f64] = &[
-    0.5, 1.0, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 20.0, 30.0, 45.0, 60.0, 120.0, 180.0, 240.0, 300.0, 360.0, 480.0,
-    600.0, 900.0, 1200.0, 1800.0, 2700.0, 3600.0,
+    0.5, 1.0, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 20.0, 30.0, 45.0, 60.0, 120.0, 180.0, 240.0,
+    300.0, 360.0, 480.0, 600.0, 900.0, 1200.0, 1800.0, 2700.0, 3600.0,
 ];
-const STORAGE_BOUNDS: &[f64] = &[0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 25.0, 50.0, 120.0, 300.0, 600.0];
+const STORAGE_BOUNDS: &[f64] =
+    &[0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 25.0, 50.0, 120.0, 300.0, 600.0];
 
 /// Renewals of the node's Lease, by their result: `ok` or `failed`.
 pub static LEASE_RENEWALS: Counter<1> =
     Counter::new("trireme_agent_lease_renewals_total", "Renewals of the node's lease.", ["result"]);
-pub static EVICTIONS: Counter<1> = Counter::new("kubelet_evictions", "Pods that were evicted.", ["eviction_signal"]);
+pub static EVICTIONS: Counter<1> =
+    Counter::new("kubelet_evictions", "Pods that were evicted.", ["eviction_signal"]);
 pub static POD_WORK: Histogram<1> = Histogram::new(
     "kubelet_pod_worker_duration_seconds",
     "Time of a pod's worker for a round (sync), or for its volumes, its sandbox or a container (create).",
@@ -58,8 +60,12 @@ pub static RELISTS: Histogram<0> = Histogram::new(
     [],
     DEFAULT_BOUNDS,
 );
-pub static RELIST_INTERVALS: Histogram<0> =
-    Histogram::new("kubelet_pleg_relist_interval_seconds", "Time between two such listings.", [], DEFAULT_BOUNDS);
+pub static RELIST_INTERVALS: Histogram<0> = Histogram::new(
+    "kubelet_pleg_relist_interval_seconds",
+    "Time between two such listings.",
+    [],
+    DEFAULT_BOUNDS,
+);
 /// When the runtime last answered such a listing.
 pub static RELISTED_US: AtomicI64 = AtomicI64::new(0);
 pub static STORAGE_WORK: Histogram<4> = Histogram::new(
@@ -68,13 +74,20 @@ pub static STORAGE_WORK: Histogram<4> = Histogram::new(
     ["migrated", "operation_name", "status", "volume_plugin"],
     STORAGE_BOUNDS,
 );
-pub static REJECTIONS: Counter<1> =
-    Counter::new("kubelet_admission_rejections_total", "Pods that the node did not take.", ["reason"]);
-static SANDBOX_STARTS: Counter<0> = Counter::new("kubelet_started_pods_total", "Starts of sandboxes.", []);
+pub static REJECTIONS: Counter<1> = Counter::new(
+    "kubelet_admission_rejections_total",
+    "Pods that the node did not take.",
+    ["reason"],
+);
+static SANDBOX_STARTS: Counter<0> =
+    Counter::new("kubelet_started_pods_total", "Starts of sandboxes.", []);
 static SANDBOX_ERRORS: Counter<0> =
     Counter::new("kubelet_started_pods_errors_total", "Starts of sandboxes that failed.", []);
-static USER_NAMESPACE_STARTS: Counter<0> =
-    Counter::new("kubelet_started_user_namespaced_pods_total", "Starts of sandboxes with a user namespace.", []);
+static USER_NAMESPACE_STARTS: Counter<0> = Counter::new(
+    "kubelet_started_user_namespaced_pods_total",
+    "Starts of sandboxes with a user namespace.",
+    [],
+);
 static USER_NAMESPACE_ERRORS: Counter<0> = Counter::new(
     "kubelet_started_user_namespaced_pods_errors_total",
     "Starts of sandboxes and containers that failed in pods with a user namespace.",
@@ -94,8 +107,11 @@ static CONTAINER_ENDS: Counter<3> = Counter::new(
 );
 static RUNTIME_CALLS: Counter<1> =
     Counter::new("kubelet_runtime_operations_total", "Calls to the runtime.", ["operation_type"]);
-static RUNTIME_ERRORS: Counter<1> =
-    Counter::new("kubelet_runtime_operations_errors_total", "Calls to the runtime that failed.", ["operation_type"]);
+static RUNTIME_ERRORS: Counter<1> = Counter::new(
+    "kubelet_runtime_operations_errors_total",
+    "Calls to the runtime that failed.",
+    ["operation_type"],
+);
 static RUNTIME_TIMES: Histogram<1> = Histogram::new(
     "kubelet_runtime_operations_duration_seconds",
     "Time of calls to the runtime.",
@@ -123,7 +139,8 @@ pub fn container_start(pod: &Pod, role: Role, failure: Option<&str>) {
 
 /// Counts the end of a container.
 pub fn container_end(role: Role, end: &ContainerStateTerminated) {
-    CONTAINER_ENDS.add([container_type(role), &end.exit_code().unwrap_or(0).to_string(), end.reason()], 1);
+    CONTAINER_ENDS
+        .add([container_type(role), &end.exit_code().unwrap_or(0).to_string(), end.reason()], 1);
 }
 
 fn container_type(role: Role) -> &'static str {
@@ -182,10 +199,19 @@ impl Default for ProbeCounts {
 
 /// Adds all that has been counted to a page.
 pub fn write(page: &mut Page) {
-    for counter in [&LEASE_RENEWALS, &EVICTIONS, &REJECTIONS, &CONTAINER_STARTS, &RUNTIME_CALLS, &RUNTIME_ERRORS] {
+    for counter in [
+        &LEASE_RENEWALS,
+        &EVICTIONS,
+        &REJECTIONS,
+        &CONTAINER_STARTS,
+        &RUNTIME_CALLS,
+        &RUNTIME_ERRORS,
+    ] {
         counter.write(page);
     }
-    for counter in [&SANDBOX_STARTS, &SANDBOX_ERRORS, &USER_NAMESPACE_STARTS, &USER_NAMESPACE_ERRORS] {
+    for counter in
+        [&SANDBOX_STARTS, &SANDBOX_ERRORS, &USER_NAMESPACE_STARTS, &USER_NAMESPACE_ERRORS]
+    {
         counter.write(page);
     }
     CONTAINER_ERRORS.write(page);
@@ -206,7 +232,8 @@ mod tests {
     #[test]
     fn methods_have_the_kubelets_names() {
         assert_eq!(
-            ["RunPodSandbox", "PodSandboxStatus", "ImageFsInfo", "UpdateContainerResources"].map(operation_type),
+            ["RunPodSandbox", "PodSandboxStatus", "ImageFsInfo", "UpdateContainerResources"]
+                .map(operation_type),
             ["run_podsandbox", "podsandbox_status", "image_fs_info", "update_container"]
         );
     }

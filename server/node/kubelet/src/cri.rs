@@ -77,7 +77,8 @@ impl Feature {
 
 /// The first two numbers of a version such as `v2.1.4` or `1.6.20~ds1`.
 fn release(version: &str) -> (u32, u32) {
-    let mut numbers = version.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse().ok());
+    let mut numbers =
+        version.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse().ok());
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 }
 
@@ -92,8 +93,11 @@ pub struct Runtime {
 impl Runtime {
     /// Connects, and checks that the agent can work with this runtime.
     pub async fn connect(socket: &Path) -> Result<Self> {
-        let mut runtime =
-            Self { connection: Connection::new(socket), version: Version::default(), cgroup_driver: None };
+        let mut runtime = Self {
+            connection: Connection::new(socket),
+            version: Version::default(),
+            cgroup_driver: None,
+        };
         let socket = socket.display();
         runtime.version = match runtime.call("Version", ()).await {
             Err(error) if grpc::code(&error) == Some(tonic::Code::Unimplemented) => {
@@ -101,26 +105,38 @@ impl Runtime {
                     "the runtime at {socket} does not serve CRI v1: use containerd 1.6 or later, with its cri plugin enabled"
                 )
             }
-            answer => answer.with_context(|| format!("no container runtime answers at {socket}"))?,
+            answer => {
+                answer.with_context(|| format!("no container runtime answers at {socket}"))?
+            }
         };
         let status: Status = runtime.call("Status", StatusRequest { verbose: true }).await?;
-        let told = runtime.call("RuntimeConfig", ()).await.ok().and_then(|config: RuntimeConfig| config.linux);
+        let told = runtime
+            .call("RuntimeConfig", ())
+            .await
+            .ok()
+            .and_then(|config: RuntimeConfig| config.linux);
         // containerd 1 lacks that call.
-        let is_systemd = (told.map(|linux| linux.cgroup_driver() == runtime_config::CgroupDriver::Systemd))
-            .or_else(|| Some(status.info.get("config")?.contains(r#""SystemdCgroup":true"#)));
-        runtime.cgroup_driver = is_systemd.map(|is| if is { CgroupDriver::Systemd } else { CgroupDriver::Cgroupfs });
+        let is_systemd = (told
+            .map(|linux| linux.cgroup_driver() == runtime_config::CgroupDriver::Systemd))
+        .or_else(|| Some(status.info.get("config")?.contains(r#""SystemdCgroup":true"#)));
+        runtime.cgroup_driver =
+            is_systemd.map(|is| if is { CgroupDriver::Systemd } else { CgroupDriver::Cgroupfs });
         Ok(runtime)
     }
 
     /// Whether the runtime has a feature. containerd ignores what it lacks without an error, so its version decides.
     pub fn has(&self, feature: Feature) -> bool {
-        self.version.runtime_name != "containerd" || release(&self.version.runtime_version) >= feature.since()
+        self.version.runtime_name != "containerd"
+            || release(&self.version.runtime_version) >= feature.since()
     }
 
     /// Refuses a field of a pod that needs a feature which the runtime lacks.
     pub fn require(&self, feature: Feature, field: &str) -> Result<()> {
         let ((major, minor), present) = (feature.since(), &self.version.runtime_version);
-        ensure!(self.has(feature), "{field} needs containerd {major}.{minor}; this node has {present}");
+        ensure!(
+            self.has(feature),
+            "{field} needs containerd {major}.{minor}; this node has {present}"
+        );
         Ok(())
     }
 
@@ -129,12 +145,21 @@ impl Runtime {
     }
 
     /// A call in which the runtime itself waits for up to `wait_s`.
-    async fn call_waiting<A: Message + Default>(&self, method: &str, request: impl Message, wait_s: i64) -> Result<A> {
+    async fn call_waiting<A: Message + Default>(
+        &self,
+        method: &str,
+        request: impl Message,
+        wait_s: i64,
+    ) -> Result<A> {
         let limit = CALL_LIMIT + Duration::from_secs(wait_s.unsigned_abs());
         self.counted("RuntimeService", method, request, limit).await
     }
 
-    async fn call_images<A: Message + Default>(&self, method: &str, request: impl Message) -> Result<A> {
+    async fn call_images<A: Message + Default>(
+        &self,
+        method: &str,
+        request: impl Message,
+    ) -> Result<A> {
         self.counted("ImageService", method, request, CALL_LIMIT).await
     }
 
@@ -146,8 +171,11 @@ impl Runtime {
         limit: Duration,
     ) -> Result<A> {
         let begun = Instant::now();
-        let answer = self.connection.call(&format!("runtime.v1.{service}/{method}"), request, limit).await;
-        let has_failed = answer.as_ref().is_err_and(|error| grpc::code(error) != Some(tonic::Code::Unimplemented));
+        let answer =
+            self.connection.call(&format!("runtime.v1.{service}/{method}"), request, limit).await;
+        let has_failed = answer
+            .as_ref()
+            .is_err_and(|error| grpc::code(error) != Some(tonic::Code::Unimplemented));
         counters::runtime_call(method, begun.elapsed(), has_failed);
         answer
     }
@@ -155,9 +183,14 @@ impl Runtime {
     /// Why pods cannot start, if the runtime or its network is not ready.
     pub async fn problem(&self) -> Result<Option<String>> {
         let status: Status = self.call("Status", ()).await?;
-        let mut failing =
-            status.status.unwrap_or_default().conditions.into_iter().filter(|condition| !condition.status);
-        let found = failing.find(|condition| matches!(condition.r#type.as_str(), "RuntimeReady" | "NetworkReady"));
+        let mut failing = status
+            .status
+            .unwrap_or_default()
+            .conditions
+            .into_iter()
+            .filter(|condition| !condition.status);
+        let found = failing
+            .find(|condition| matches!(condition.r#type.as_str(), "RuntimeReady" | "NetworkReady"));
         Ok(found.map(|condition| format!("{}=false: {}", condition.r#type, condition.message)))
     }
 
@@ -168,9 +201,15 @@ impl Runtime {
         // containerd 1 shows them only in its configuration.
         if let Some(config) = status.info.get("config").filter(|_| !is_listed) {
             let config: api_json::Value = api_json::from_slice(config.as_bytes())?;
-            let names =
-                config["containerd"]["runtimes"].as_object().into_iter().flatten().map(|(name, _)| name.as_str());
-            status.handlers = names.chain([""]).map(|name| Handler { name: name.to_owned(), features: None }).collect();
+            let names = config["containerd"]["runtimes"]
+                .as_object()
+                .into_iter()
+                .flatten()
+                .map(|(name, _)| name.as_str());
+            status.handlers = names
+                .chain([""])
+                .map(|name| Handler { name: name.to_owned(), features: None })
+                .collect();
         }
         status.handlers.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(status.handlers)
@@ -192,18 +231,25 @@ impl Runtime {
 
     /// The sandboxes of a pod, or of all.
     pub async fn sandboxes(&self, pod_uid: Option<&str>) -> Result<Vec<Sandbox>> {
-        let request = ListSandboxesRequest { filter: Some(SandboxFilter { labels: selector(pod_uid) }) };
+        let request =
+            ListSandboxesRequest { filter: Some(SandboxFilter { labels: selector(pod_uid) }) };
         Ok(self.call::<Sandboxes>("ListPodSandbox", request).await?.items)
     }
 
     pub async fn run_sandbox(&self, config: SandboxConfig, runtime_handler: String) -> Result<()> {
-        self.call("RunPodSandbox", Box::new(RunSandboxRequest { config: Some(config), runtime_handler })).await
+        self.call(
+            "RunPodSandbox",
+            Box::new(RunSandboxRequest { config: Some(config), runtime_handler }),
+        )
+        .await
     }
 
     pub async fn sandbox_ips(&self, id: &str) -> Result<Vec<String>> {
         let answer: SandboxStatusResponse = self.call("PodSandboxStatus", Id::from(id)).await?;
         let network = answer.status.and_then(|status| status.network).unwrap_or_default();
-        let all = [network.ip].into_iter().chain(network.additional_ips.into_iter().map(|address| address.ip));
+        let all = [network.ip]
+            .into_iter()
+            .chain(network.additional_ips.into_iter().map(|address| address.ip));
         Ok(all.filter(|ip| !ip.is_empty()).collect())
     }
 
@@ -224,7 +270,8 @@ impl Runtime {
 
     /// The containers of a pod, or of all.
     pub async fn containers(&self, pod_uid: Option<&str>) -> Result<Vec<Container>> {
-        let request = ListContainersRequest { filter: Some(ContainerFilter { labels: selector(pod_uid) }) };
+        let request =
+            ListContainersRequest { filter: Some(ContainerFilter { labels: selector(pod_uid) }) };
         Ok(self.call::<Containers>("ListContainers", request).await?.items)
     }
 
@@ -232,7 +279,11 @@ impl Runtime {
         let answer: ContainerStatusResponse = self.call("ContainerStatus", Id::from(id)).await?;
         let status = answer.status.unwrap_or_default();
         // CRI-O reports a time that is not set as Go's zero time, which is negative.
-        Ok(ContainerStatus { started_at: status.started_at.max(0), finished_at: status.finished_at.max(0), ..status })
+        Ok(ContainerStatus {
+            started_at: status.started_at.max(0),
+            finished_at: status.finished_at.max(0),
+            ..status
+        })
     }
 
     pub async fn create_container(&self, request: CreateContainerRequest) -> Result<String> {
@@ -244,7 +295,12 @@ impl Runtime {
     }
 
     pub async fn stop_container(&self, id: &str, grace_s: i64) -> Result<()> {
-        self.call_waiting("StopContainer", StopContainerRequest { id: id.to_owned(), timeout: grace_s }, grace_s).await
+        self.call_waiting(
+            "StopContainer",
+            StopContainerRequest { id: id.to_owned(), timeout: grace_s },
+            grace_s,
+        )
+        .await
     }
 
     pub async fn remove_container(&self, id: &str) -> Result<()> {
@@ -252,16 +308,29 @@ impl Runtime {
     }
 
     pub async fn resize_container(&self, id: &str, resources: Resources) -> Result<()> {
-        self.call("UpdateContainerResources", UpdateResourcesRequest { id: id.to_owned(), linux: Some(resources) })
-            .await
+        self.call(
+            "UpdateContainerResources",
+            UpdateResourcesRequest { id: id.to_owned(), linux: Some(resources) },
+        )
+        .await
     }
 
     pub async fn reopen_log(&self, id: &str) -> Result<()> {
         self.call("ReopenContainerLog", Id::from(id)).await
     }
 
-    pub async fn exec_sync(&self, id: &str, cmd: Vec<String>, timeout_s: i64) -> Result<ExecSyncResponse> {
-        self.call_waiting("ExecSync", ExecSyncRequest { id: id.to_owned(), cmd, timeout: timeout_s }, timeout_s).await
+    pub async fn exec_sync(
+        &self,
+        id: &str,
+        cmd: Vec<String>,
+        timeout_s: i64,
+    ) -> Result<ExecSyncResponse> {
+        self.call_waiting(
+            "ExecSync",
+            ExecSyncRequest { id: id.to_owned(), cmd, timeout: timeout_s },
+            timeout_s,
+        )
+        .await
     }
 
     pub async fn exec(&self, request: ExecRequest) -> Result<StreamLocation> {
@@ -279,7 +348,11 @@ impl Runtime {
     /// The statistics of all containers, by id.
     pub async fn stats(&self) -> Result<HashMap<String, ContainerStats>> {
         let list: ContainerStatsList = self.call("ListContainerStats", ()).await?;
-        Ok(list.items.into_iter().filter_map(|mut stats| Some((stats.attributes.take()?.id, stats))).collect())
+        Ok(list
+            .items
+            .into_iter()
+            .filter_map(|mut stats| Some((stats.attributes.take()?.id, stats)))
+            .collect())
     }
 
     pub async fn images(&self) -> Result<Vec<Image>> {
@@ -288,13 +361,21 @@ impl Runtime {
 
     pub async fn image(&self, name: &str) -> Result<Option<Image>> {
         Ok(self
-            .call_images::<ImageStatusResponse>("ImageStatus", ImageRequest { image: Some(name.into()) })
+            .call_images::<ImageStatusResponse>(
+                "ImageStatus",
+                ImageRequest { image: Some(name.into()) },
+            )
             .await?
             .image)
     }
 
     /// Pulls an image, and returns its id.
-    pub async fn pull_image(&self, name: &str, auth: Option<AuthConfig>, sandbox: &SandboxConfig) -> Result<String> {
+    pub async fn pull_image(
+        &self,
+        name: &str,
+        auth: Option<AuthConfig>,
+        sandbox: &SandboxConfig,
+    ) -> Result<String> {
         let request = Box::new(PullImageRequest {
             image: Some(ImageSpec::new(name, name)),
             auth,
@@ -310,7 +391,12 @@ impl Runtime {
     /// A folder on the file system of the images.
     pub async fn image_folder(&self) -> Result<String> {
         let all: ImageFilesystems = self.call_images("ImageFsInfo", ()).await?;
-        Ok(all.items.into_iter().find_map(|usage| usage.mountpoint).context("the runtime reports no file system")?.id)
+        Ok(all
+            .items
+            .into_iter()
+            .find_map(|usage| usage.mountpoint)
+            .context("the runtime reports no file system")?
+            .id)
     }
 }
 
@@ -321,9 +407,12 @@ fn selector(pod_uid: Option<&str>) -> HashMap<String, String> {
 /// Removes a sandbox's results that are not whole, and tells whether it had any. The runtime does not sync these files, so a
 /// power cut leaves empty ones, and with one it can never take the sandbox's network down.
 fn remove_torn_results(folder: &Path, sandbox_id: &str) -> bool {
-    let is_torn =
-        |file: &Path| fs::read(file).is_ok_and(|bytes| api_json::from_slice::<api_json::Value>(&bytes).is_err());
-    let torn = files::list(folder).into_iter().filter(|file| files::name(file).contains(sandbox_id) && is_torn(file));
+    let is_torn = |file: &Path| {
+        fs::read(file).is_ok_and(|bytes| api_json::from_slice::<api_json::Value>(&bytes).is_err())
+    };
+    let torn = files::list(folder)
+        .into_iter()
+        .filter(|file| files::name(file).contains(sandbox_id) && is_torn(file));
     torn.filter(|file| fs::remove_file(file).is_ok()).count() > 0
 }
 
@@ -333,8 +422,14 @@ mod tests {
 
     #[test]
     fn each_feature_has_its_release_of_containerd() {
-        let features = [Feature::StrictGroups, Feature::ImageVolumes, Feature::ImageSubPaths, Feature::StopSignals];
-        for (version, expected) in [("1.6.20~ds1", 0), ("v2.0.7", 1), ("2.1.9", 2), ("v2.2.0-k3s1", 3), ("v2.10.0", 4)]
+        let features = [
+            Feature::StrictGroups,
+            Feature::ImageVolumes,
+            Feature::ImageSubPaths,
+            Feature::StopSignals,
+        ];
+        for (version, expected) in
+            [("1.6.20~ds1", 0), ("v2.0.7", 1), ("2.1.9", 2), ("v2.2.0-k3s1", 3), ("v2.10.0", 4)]
         {
             assert_eq!(
                 features.iter().filter(|feature| release(version) >= feature.since()).count(),

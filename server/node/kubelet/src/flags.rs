@@ -163,8 +163,12 @@ pub struct Flags {
 }
 
 fn external_ip(text: &str) -> Result<IpAddr, &'static str> {
-    let is_reachable = |ip: &IpAddr| !ip.is_unspecified() && !ip.is_loopback() && !ip.is_multicast();
-    text.parse().ok().filter(is_reachable).ok_or("expected an IP address at which other machines reach this one")
+    let is_reachable =
+        |ip: &IpAddr| !ip.is_unspecified() && !ip.is_loopback() && !ip.is_multicast();
+    text.parse()
+        .ok()
+        .filter(is_reachable)
+        .ok_or("expected an IP address at which other machines reach this one")
 }
 
 impl Flags {
@@ -174,12 +178,16 @@ impl Flags {
             Some(_) => STANDARD_CNI_DIRS.map(PathBuf::from),
             None => ["cni/net.d", "cni/bin"].map(|name| self.root_dir.join(name)),
         };
-        (self.cni_conf_dir.clone().unwrap_or(configurations), self.cni_bin_dir.clone().unwrap_or(plugins))
+        (
+            self.cni_conf_dir.clone().unwrap_or(configurations),
+            self.cni_bin_dir.clone().unwrap_or(plugins),
+        )
     }
 
     /// Has the runtime look where other network plugins install themselves, unless one is configured in the agent's own folder.
     pub fn use_standard_cni_dirs(&mut self) {
-        let mut own = std::fs::read_dir(self.root_dir.join("cni/net.d")).into_iter().flatten().flatten();
+        let mut own =
+            std::fs::read_dir(self.root_dir.join("cni/net.d")).into_iter().flatten().flatten();
         if own.all(|file| file.file_name().to_string_lossy().contains("trireme")) {
             self.cni_conf_dir.get_or_insert(STANDARD_CNI_DIRS[0].into());
             self.cni_bin_dir.get_or_insert(STANDARD_CNI_DIRS[1].into());
@@ -241,10 +249,15 @@ impl Flags {
 
     /// Makes the folders, closed to other users: they hold Secrets and world-writable volumes.
     pub(crate) fn make_folders(&self) -> Result<()> {
-        let of_plugins =
-            [self.registry_dir(), self.root_dir.join("plugins"), self.device_plugins_dir(), self.pod_resources_dir()];
-        for folder in
-            [self.pods_dir(), self.local_volumes_dir(), self.pod_logs_dir.clone()].into_iter().chain(of_plugins)
+        let of_plugins = [
+            self.registry_dir(),
+            self.root_dir.join("plugins"),
+            self.device_plugins_dir(),
+            self.pod_resources_dir(),
+        ];
+        for folder in [self.pods_dir(), self.local_volumes_dir(), self.pod_logs_dir.clone()]
+            .into_iter()
+            .chain(of_plugins)
         {
             DirBuilder::new()
                 .recursive(true)
@@ -261,12 +274,16 @@ fn absolute(text: &str) -> std::io::Result<PathBuf> {
 }
 
 fn cgroup(text: &str) -> Result<String, &'static str> {
-    let valid = text.strip_prefix('/').is_some_and(|path| path.split('/').all(|part| !matches!(part, "" | "." | "..")));
+    let valid = text
+        .strip_prefix('/')
+        .is_some_and(|path| path.split('/').all(|part| !matches!(part, "" | "." | "..")));
     valid.then(|| text.to_owned()).ok_or("expected a cgroup below the root, such as /kubepods")
 }
 
 fn pair(text: &str) -> Result<(String, String), &'static str> {
-    text.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or("expected key=value")
+    text.split_once('=')
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .ok_or("expected key=value")
 }
 
 fn grace_period(text: &str) -> Result<(Signal, Duration), String> {
@@ -275,7 +292,9 @@ fn grace_period(text: &str) -> Result<(Signal, Duration), String> {
 }
 
 fn quantity(text: &str) -> Result<Quantity, &'static str> {
-    Quantity::parse(text).filter(|amount| amount.sign().is_ge()).ok_or("expected a quantity, such as 500m or 1Gi")
+    Quantity::parse(text)
+        .filter(|amount| amount.sign().is_ge())
+        .ok_or("expected a quantity, such as 500m or 1Gi")
 }
 
 fn reservation(text: &str) -> Result<(String, Quantity), &'static str> {
@@ -287,7 +306,8 @@ fn reservation(text: &str) -> Result<(String, Quantity), &'static str> {
 }
 
 fn taint(text: &str) -> Result<Taint, &'static str> {
-    let Some((rest, Some(effect))) = text.rsplit_once(':').map(|(rest, effect)| (rest, TaintEffect::parse(effect)))
+    let Some((rest, Some(effect))) =
+        text.rsplit_once(':').map(|(rest, effect)| (rest, TaintEffect::parse(effect)))
     else {
         return Err("expected key[=value]:NoSchedule, PreferNoSchedule or NoExecute");
     };

@@ -66,14 +66,25 @@ impl Connection {
         Ok(Self(Endpoint::from_shared(format!("http://{address}"))?.connect_lazy()))
     }
 
-    pub async fn call<A: Message + Default>(&self, method: &str, request: impl Message, limit: Duration) -> Result<A> {
-        let answer = tokio::time::timeout(limit, Box::pin(self.exchange(method, request.encode_to_vec()))).await;
+    pub async fn call<A: Message + Default>(
+        &self,
+        method: &str,
+        request: impl Message,
+        limit: Duration,
+    ) -> Result<A> {
+        let answer =
+            tokio::time::timeout(limit, Box::pin(self.exchange(method, request.encode_to_vec())))
+                .await;
         Ok(A::decode(answer.map_err(|_| unavailable(format!("no answer to {method}")))??)?)
     }
 
     async fn exchange(&self, method: &str, request: Vec<u8>) -> Result<Bytes> {
         let (mut client, path) = (self.client().await?, format!("/{method}").try_into()?);
-        Ok(client.unary(tonic::Request::new(request), path, Encoded).await.map_err(CallError)?.into_inner())
+        Ok(client
+            .unary(tonic::Request::new(request), path, Encoded)
+            .await
+            .map_err(CallError)?
+            .into_inner())
     }
 
     /// A call that the server answers for as long as it likes.
@@ -85,7 +96,8 @@ impl Connection {
     }
 
     async fn client(&self) -> Result<tonic::client::Grpc<Channel>> {
-        let mut client = tonic::client::Grpc::new(self.0.clone()).max_decoding_message_size(ANSWER_MAX_BYTES);
+        let mut client =
+            tonic::client::Grpc::new(self.0.clone()).max_decoding_message_size(ANSWER_MAX_BYTES);
         client.ready().await.map_err(|error| unavailable(format!("cannot connect: {error}")))?;
         Ok(client)
     }
@@ -103,7 +115,10 @@ impl Answers {
 /// Opens a connection that makes no call. The result ends with it, and so tells without polling that the server has gone.
 pub async fn hold_open(socket: &Path) -> Result<BoxFuture<'static, ()>> {
     let stream = TokioIo::new(UnixStream::connect(socket).await?);
-    let handshake = hyper::client::conn::http2::handshake::<_, _, tonic::body::Body>(TokioExecutor::new(), stream);
+    let handshake = hyper::client::conn::http2::handshake::<_, _, tonic::body::Body>(
+        TokioExecutor::new(),
+        stream,
+    );
     let (sender, connection) = Box::pin(handshake).await?;
     Ok(Box::pin(async move {
         let _ = connection.await;
@@ -116,7 +131,11 @@ pub type Handler = Arc<dyn Fn(String, Bytes) -> BoxFuture<'static, Result<Vec<u8
 
 /// Refuses a call of a method that a server does not have.
 pub fn require_method(method: &str, known: &[&str]) -> Result<(), tonic::Status> {
-    if known.contains(&method) { Ok(()) } else { Err(tonic::Status::unimplemented(format!("unknown method {method}"))) }
+    if known.contains(&method) {
+        Ok(())
+    } else {
+        Err(tonic::Status::unimplemented(format!("unknown method {method}")))
+    }
 }
 
 /// Serves unary calls at a new Unix socket. Without one the node runs on: a long `--root-dir` makes too long a path.
@@ -134,7 +153,10 @@ pub async fn serve(socket: &Path, handler: Handler) {
         let handler = handler.clone();
         let service = hyper::service::service_fn(move |request| answer(handler.clone(), request));
         let stream = TokioIo::new(AuthorityRewriter::new(stream, &[]));
-        tokio::spawn(hyper::server::conn::http2::Builder::new(TokioExecutor::new()).serve_connection(stream, service));
+        tokio::spawn(
+            hyper::server::conn::http2::Builder::new(TokioExecutor::new())
+                .serve_connection(stream, service),
+        );
     }
 }
 
@@ -148,7 +170,9 @@ fn answer(
         let answer: BoxFuture<'static, _> = Box::pin(async move {
             let outcome = work.await.map_err(|panic| tonic::Status::internal(panic.to_string()))?;
             let refusal = |error: anyhow::Error| {
-                error.downcast().unwrap_or_else(|error| tonic::Status::unknown(format!("{error:#}")))
+                error
+                    .downcast()
+                    .unwrap_or_else(|error| tonic::Status::unknown(format!("{error:#}")))
             };
             outcome.map(tonic::Response::new).map_err(refusal)
         });
@@ -179,7 +203,11 @@ impl tonic::codec::Encoder for Encoded {
     type Item = Vec<u8>;
     type Error = tonic::Status;
 
-    fn encode(&mut self, message: Vec<u8>, buffer: &mut tonic::codec::EncodeBuf<'_>) -> Result<(), Self::Error> {
+    fn encode(
+        &mut self,
+        message: Vec<u8>,
+        buffer: &mut tonic::codec::EncodeBuf<'_>,
+    ) -> Result<(), Self::Error> {
         bytes::BufMut::put_slice(buffer, &message);
         Ok(())
     }
@@ -189,7 +217,10 @@ impl tonic::codec::Decoder for Encoded {
     type Item = Bytes;
     type Error = tonic::Status;
 
-    fn decode(&mut self, buffer: &mut tonic::codec::DecodeBuf<'_>) -> Result<Option<Self::Item>, Self::Error> {
+    fn decode(
+        &mut self,
+        buffer: &mut tonic::codec::DecodeBuf<'_>,
+    ) -> Result<Option<Self::Item>, Self::Error> {
         use bytes::Buf;
         Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
     }

@@ -64,9 +64,14 @@ impl Kubelet {
     pub fn start(options: Options, tls: ServerTls) -> BoxFuture<'static, Result<Self>> {
         Box::pin(async move {
             let (flags, mut tasks) = (&options.flags, JoinSet::new());
-            let listener = TcpListener::bind((options.address, flags.kubelet_port)).await.with_context(|| {
-                format!("listening on {}:{} (--node-ip, --kubelet-port)", options.address, flags.kubelet_port)
-            })?;
+            let listener = TcpListener::bind((options.address, flags.kubelet_port))
+                .await
+                .with_context(|| {
+                    format!(
+                        "listening on {}:{} (--node-ip, --kubelet-port)",
+                        options.address, flags.kubelet_port
+                    )
+                })?;
             flags.make_folders()?;
             if flags.container_runtime_endpoint.is_none() {
                 let containerd = Containerd::new(flags);
@@ -103,7 +108,11 @@ impl Kubelet {
 /// Names all that is missing.
 pub async fn check_machine(flags: &Flags) -> Result<()> {
     host::preflight::check(flags).await?;
-    if flags.container_runtime_endpoint.is_none() { Containerd::new(flags).check_owner().await } else { Ok(()) }
+    if flags.container_runtime_endpoint.is_none() {
+        Containerd::new(flags).check_owner().await
+    } else {
+        Ok(())
+    }
 }
 
 /// Removes what a stopped agent has left running: containers, mounts, cgroups and its containerd. Images and data stay.

@@ -44,14 +44,21 @@ impl Reader {
         if let Some(lines) = selection.tail_lines {
             file.seek(SeekFrom::Start(tail_offset(&file, lines)?))?;
         }
-        Ok(Self { path, file: BufReader::new(file), selection, record: Vec::new(), mid_line: false })
+        Ok(Self {
+            path,
+            file: BufReader::new(file),
+            selection,
+            record: Vec::new(),
+            mid_line: false,
+        })
     }
 
     /// The selected text of the next records, which may be empty; `None` at the present end of the log.
     pub fn read(&mut self) -> io::Result<Option<Vec<u8>>> {
         // Looked at first: the runtime has finished with the old file once it has written to the new one.
         let inode = self.file.get_ref().metadata()?.ino();
-        let rotated = self.path.metadata().is_ok_and(|present| present.ino() != inode && present.len() > 0);
+        let rotated =
+            self.path.metadata().is_ok_and(|present| present.ino() != inode && present.len() > 0);
         let (mut text, mut consumed) = (Vec::new(), 0);
         while consumed < CHUNK_BYTES
             && self.file.read_until(b'\n', &mut self.record)? > 0
@@ -88,9 +95,12 @@ impl Reader {
 
 /// A time with nine decimals, so that lines are aligned and sort by it. The runtime leaves out zeros at the end.
 fn with_nanoseconds(time: &str) -> String {
-    let Some((seconds, rest)) = time.split_at_checked("2006-01-02T15:04:05".len()) else { return time.to_owned() };
+    let Some((seconds, rest)) = time.split_at_checked("2006-01-02T15:04:05".len()) else {
+        return time.to_owned();
+    };
     let rest = rest.trim_start_matches('.');
-    let (decimals, zone) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len()));
+    let (decimals, zone) =
+        rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len()));
     format!("{seconds}.{decimals:0<9}{zone}")
 }
 
@@ -120,7 +130,11 @@ pub fn rotate(log: &Path, now_us: i64) -> io::Result<()> {
     for file in kept.iter().filter(|file| !files::name(file).ends_with(".gz")) {
         // On a full disk the file stays as it is, and the rotation goes on.
         let compressed = file.with_added_extension("gz");
-        files::removed(fs::remove_file(if compress(file, &compressed).is_ok() { file } else { &compressed }))?;
+        files::removed(fs::remove_file(if compress(file, &compressed).is_ok() {
+            file
+        } else {
+            &compressed
+        }))?;
     }
     let time = api_kinds::time::rfc3339(now_us).replace(['-', ':', 'Z'], "").replace('T', "-");
     fs::rename(log, log.with_added_extension(time))
@@ -135,15 +149,21 @@ fn compress(from: &Path, to: &Path) -> io::Result<()> {
 
 /// The earlier files of a log, the oldest first.
 fn rotated(log: &Path) -> Vec<PathBuf> {
-    let (mut all, prefix) = (files::list(log.parent().unwrap_or(log)), format!("{}.", files::name(log)));
+    let (mut all, prefix) =
+        (files::list(log.parent().unwrap_or(log)), format!("{}.", files::name(log)));
     all.retain(|file| files::name(file).starts_with(&prefix));
     all
 }
 
 /// Gives a log its link, from whose name collectors learn the pod and the container.
-pub fn link(flags: &Flags, log: &Path, [pod, namespace, container, id]: [&str; 4]) -> io::Result<()> {
-    let link =
-        flags.log_links_dir().join(format!("{:.LINK_STEM_MAX$}.log", format!("{pod}_{namespace}_{container}-{id}")));
+pub fn link(
+    flags: &Flags,
+    log: &Path,
+    [pod, namespace, container, id]: [&str; 4],
+) -> io::Result<()> {
+    let link = flags
+        .log_links_dir()
+        .join(format!("{:.LINK_STEM_MAX$}.log", format!("{pod}_{namespace}_{container}-{id}")));
     // Of an orphan only the UID may be known, and then `log` is not where its container writes.
     if !log.exists() || fs::read_link(&link).is_ok_and(|target| target == log) {
         return Ok(());
@@ -157,7 +177,11 @@ pub fn link(flags: &Flags, log: &Path, [pod, namespace, container, id]: [&str; 4
 /// Removes a log with its earlier files and its link.
 pub fn remove(flags: &Flags, log: &Path) -> io::Result<()> {
     unlink(flags, log)?;
-    rotated(log).iter().map(PathBuf::as_path).chain([log]).try_for_each(|file| files::removed(fs::remove_file(file)))
+    rotated(log)
+        .iter()
+        .map(PathBuf::as_path)
+        .chain([log])
+        .try_for_each(|file| files::removed(fs::remove_file(file)))
 }
 
 /// Removes the folder of a pod's logs, and the links into it.
@@ -176,11 +200,11 @@ fn unlink(flags: &Flags, path: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    const LOG: &str =
-        "1970-01-01T00:00:01Z stdout P a\n1970-01-01T00:00:02Z stdout F b c\n1970-01-01T00:00:03.5Z stderr F d\n";
+    const LOG: &str = "1970-01-01T00:00:01Z stdout P a\n1970-01-01T00:00:02Z stdout F b c\n1970-01-01T00:00:03.5Z stderr F d\n";
 
     fn rest(reader: &mut Reader) -> String {
-        String::from_utf8(std::iter::from_fn(|| reader.read().unwrap()).flatten().collect()).unwrap()
+        String::from_utf8(std::iter::from_fn(|| reader.read().unwrap()).flatten().collect())
+            .unwrap()
     }
 
     #[test]
@@ -188,13 +212,18 @@ mod tests {
         use clap::{Args, FromArgMatches};
         let folder = tempfile::tempdir().unwrap();
         let line = ["agent".to_owned(), format!("--pod-logs-dir={}/pods", folder.path().display())];
-        let flags =
-            Flags::from_arg_matches(&Flags::augment_args(clap::Command::new("agent")).get_matches_from(line)).unwrap();
+        let flags = Flags::from_arg_matches(
+            &Flags::augment_args(clap::Command::new("agent")).get_matches_from(line),
+        )
+        .unwrap();
         let log = folder.path().join("0.log");
         link(&flags, &log, ["", "", "c", "1"]).unwrap();
         fs::write(&log, LOG).unwrap();
         link(&flags, &log, ["web", "shop", "c", "1"]).unwrap();
-        assert_eq!(files::list(&flags.log_links_dir()), [folder.path().join("containers/web_shop_c-1.log")]);
+        assert_eq!(
+            files::list(&flags.log_links_dir()),
+            [folder.path().join("containers/web_shop_c-1.log")]
+        );
     }
 
     #[test]
@@ -210,7 +239,10 @@ mod tests {
                 Selection { timestamps: true, stream: Some("stdout".into()), ..all() },
                 "1970-01-01T00:00:01.000000000Z ab c\n",
             ),
-            (Selection { timestamps: true, tail_lines: Some(1), ..all() }, "1970-01-01T00:00:03.500000000Z d\n"),
+            (
+                Selection { timestamps: true, tail_lines: Some(1), ..all() },
+                "1970-01-01T00:00:03.500000000Z d\n",
+            ),
         ] {
             assert_eq!(rest(&mut Reader::open(file.path().into(), selection).unwrap()), expected);
         }
@@ -228,8 +260,13 @@ mod tests {
             assert_eq!(rest(&mut reader), "ab c\nd\n");
         }
         let kept = files::list(folder.path());
-        let names: Vec<_> = kept.iter().map(|file| files::name(file).replace(".19700101-00000", " ")).collect();
+        let names: Vec<_> =
+            kept.iter().map(|file| files::name(file).replace(".19700101-00000", " ")).collect();
         assert_eq!(names, ["0.log", "0.log 3.gz", "0.log 4.gz", "0.log 5.gz", "0.log 6"]);
-        assert_eq!(io::read_to_string(flate2::read::GzDecoder::new(File::open(&kept[1]).unwrap())).unwrap(), LOG);
+        assert_eq!(
+            io::read_to_string(flate2::read::GzDecoder::new(File::open(&kept[1]).unwrap()))
+                .unwrap(),
+            LOG
+        );
     }
 }

@@ -34,7 +34,9 @@ impl Report {
 
 /// Whether the API shows a pod that has not finished.
 pub fn is_unfinished(stored: &Option<Pod>) -> bool {
-    stored.as_ref().is_some_and(|pod| matches!(pod.status().phase(), Some(PodPhase::Pending | PodPhase::Running)))
+    stored.as_ref().is_some_and(|pod| {
+        matches!(pod.status().phase(), Some(PodPhase::Pending | PodPhase::Running))
+    })
 }
 
 /// The plugin of a volume, by the kubelet's name.
@@ -88,10 +90,13 @@ impl PodHandle {
     /// Counts a run of a probe.
     pub fn count_probe(&self, container: &str, kind: Kind, success: Option<bool>, time: Duration) {
         let mut all = self.probe_counts.lock();
-        let at = all.iter().position(|known| known.0 == container && known.1 == kind).unwrap_or_else(|| {
-            all.push((container.to_owned(), kind, ProbeCounts::default()));
-            all.len() - 1
-        });
+        let at = all
+            .iter()
+            .position(|known| known.0 == container && known.1 == kind)
+            .unwrap_or_else(|| {
+                all.push((container.to_owned(), kind, ProbeCounts::default()));
+                all.len() - 1
+            });
         all[at].2.record(success, time);
     }
 
@@ -129,9 +134,14 @@ impl PodHandle {
 
     /// Waits until it is released, or until that has failed: a driver may keep a volume or a claim for ever.
     pub async fn stopped(&self) {
-        let has_failed =
-            |report: &Report| report.grace_ends_us.is_some() && report.observed.failures.contains_key(&Target::Pod);
-        let _ = self.report.subscribe().wait_for(|report| report.observed.released || has_failed(report)).await;
+        let has_failed = |report: &Report| {
+            report.grace_ends_us.is_some() && report.observed.failures.contains_key(&Target::Pod)
+        };
+        let _ = self
+            .report
+            .subscribe()
+            .wait_for(|report| report.observed.released || has_failed(report))
+            .await;
     }
 }
 
@@ -163,7 +173,8 @@ impl PodTable {
 
     /// The pods of a name: the present one, and removed ones that are still ending.
     pub fn named(&self, namespace: &str, name: &str) -> Vec<Arc<PodHandle>> {
-        let matches = |pod: &Pod| pod.metadata().namespace() == namespace && pod.metadata().name() == name;
+        let matches =
+            |pod: &Pod| pod.metadata().namespace() == namespace && pod.metadata().name() == name;
         self.all().into_iter().filter(|handle| matches(&handle.desired.borrow())).collect()
     }
 }

@@ -14,7 +14,9 @@ use crate::cri::{ContainerStats, number};
 use crate::host::clock::now_us;
 use crate::host::{files, machine};
 use crate::pod_table::PodHandle;
-use crate::summary::{self, CpuStats, FsStats, MemoryStats, NodeStats, PodReference, PodStats, Summary};
+use crate::summary::{
+    self, CpuStats, FsStats, MemoryStats, NodeStats, PodReference, PodStats, Summary,
+};
 
 /// A rate is taken over this time at least, however often clients ask: shorter spans are mostly noise.
 const RATE_SPAN_MIN_US: i64 = 1_000_000;
@@ -42,7 +44,11 @@ impl Sampler {
     /// The Summary, with the rates of the last seconds. Nothing is sampled while nobody asks, so a request after a pause
     /// takes two samples.
     pub async fn recent_summary(&mut self, context: &Context) -> Result<Summary> {
-        if !self.0.get(NODE).is_some_and(|last| (0..=RATE_SPAN_MAX_US).contains(&(now_us() - last.at_us))) {
+        if !self
+            .0
+            .get(NODE)
+            .is_some_and(|last| (0..=RATE_SPAN_MAX_US).contains(&(now_us() - last.at_us)))
+        {
             self.summary(context, &context.runtime.stats().await?);
             tokio::time::sleep(Duration::from_micros(RATE_SPAN_MIN_US.unsigned_abs())).await;
         }
@@ -52,7 +58,8 @@ impl Sampler {
     /// The kubelet's Summary.
     pub fn summary(&mut self, context: &Context, containers: &Containers) -> Summary {
         self.0.retain(|id, _| id == NODE || containers.contains_key(id));
-        let pods = context.pods.active().iter().map(|handle| self.pod(handle, containers)).collect();
+        let pods =
+            context.pods.active().iter().map(|handle| self.pod(handle, containers)).collect();
         let (memory, (bytes, inodes), time) =
             (machine::memory(), machine::disk(&context.flags.root_dir), rfc3339(now_us()));
         let node = NodeStats {
@@ -80,9 +87,11 @@ impl Sampler {
     }
 
     fn pod(&mut self, handle: &PodHandle, stats: &Containers) -> PodStats {
-        let (pod, report, time, mut containers) = (handle.pod(), handle.report(), rfc3339(now_us()), Vec::new());
+        let (pod, report, time, mut containers) =
+            (handle.pod(), handle.report(), rfc3339(now_us()), Vec::new());
         for instance in report.observed.instances.iter().filter(|instance| instance.alive()) {
-            let Some(stats @ ContainerStats { cpu: Some(cpu), memory: Some(memory), .. }) = stats.get(&instance.id)
+            let Some(stats @ ContainerStats { cpu: Some(cpu), memory: Some(memory), .. }) =
+                stats.get(&instance.id)
             else {
                 continue;
             };
@@ -102,12 +111,17 @@ impl Sampler {
                     rss_bytes: Some(number(memory.rss_bytes)),
                     working_set_bytes: stats.working_set_bytes(),
                 },
-                rootfs: FsStats { time: time.clone(), used_bytes: Some(stats.layer_bytes()), ..FsStats::default() },
+                rootfs: FsStats {
+                    time: time.clone(),
+                    used_bytes: Some(stats.layer_bytes()),
+                    ..FsStats::default()
+                },
             });
         }
         let sum = |amount: fn(&summary::ContainerStats) -> i64| containers.iter().map(amount).sum();
         let [namespace, name, uid] =
-            [pod.metadata().namespace(), pod.metadata().name(), pod.metadata().uid()].map(str::to_owned);
+            [pod.metadata().namespace(), pod.metadata().name(), pod.metadata().uid()]
+                .map(str::to_owned);
         PodStats {
             pod_ref: PodReference { namespace, name, uid },
             start_time: report.status().start_time().as_str().map(str::to_owned),
@@ -130,12 +144,21 @@ impl Sampler {
     }
 
     fn cpu(&mut self, id: &str, started_us: i64, at_us: i64, used_ns: i64) -> CpuStats {
-        let last =
-            self.0.entry(id.to_owned()).or_insert(Sample { at_us: started_us, used_ns: 0, nano_cores: 0, span_us: 0 });
+        let last = self.0.entry(id.to_owned()).or_insert(Sample {
+            at_us: started_us,
+            used_ns: 0,
+            nano_cores: 0,
+            span_us: 0,
+        });
         let span_us = at_us - last.at_us;
         if span_us.abs() >= RATE_SPAN_MIN_US {
             let nano_cores = (used_ns - last.used_ns) as f64 * 1e6 / span_us as f64;
-            *last = Sample { at_us, used_ns, nano_cores: nano_cores.max(0.0) as i64, span_us: span_us.abs() };
+            *last = Sample {
+                at_us,
+                used_ns,
+                nano_cores: nano_cores.max(0.0) as i64,
+                span_us: span_us.abs(),
+            };
         }
         CpuStats {
             time: rfc3339_micro(at_us),
@@ -148,7 +171,8 @@ impl Sampler {
 
 /// A Summary in Prometheus' text format, as metrics-server reads it.
 pub fn resource_metrics(Summary { pods: all, node }: &Summary) -> String {
-    let (mut pods, mut containers, mut starts, mut output) = (Vec::new(), Vec::new(), Vec::new(), String::new());
+    let (mut pods, mut containers, mut starts, mut output) =
+        (Vec::new(), Vec::new(), Vec::new(), String::new());
     for pod in all {
         let labels = format!("namespace={:?},pod={:?}", pod.pod_ref.namespace, pod.pod_ref.name);
         for container in &pod.containers {
@@ -161,17 +185,27 @@ pub fn resource_metrics(Summary { pods: all, node }: &Summary) -> String {
         }
         pods.push((format!("{{{labels}}}"), &pod.cpu, &pod.memory));
     }
-    let mut family = |name: &str, kind: &str, rows: &[(String, &CpuStats, &MemoryStats)], values: Vec<f64>| {
-        let _ = writeln!(output, "# HELP {name} As the kubelet has it, for metrics-server\n# TYPE {name} {kind}");
+    let mut family = |name: &str,
+                      kind: &str,
+                      rows: &[(String, &CpuStats, &MemoryStats)],
+                      values: Vec<f64>| {
+        let _ = writeln!(
+            output,
+            "# HELP {name} As the kubelet has it, for metrics-server\n# TYPE {name} {kind}"
+        );
         for ((labels, cpu, _), value) in rows.iter().zip(values) {
-            let _ = writeln!(output, "{name}{labels} {value} {}", parse(&cpu.time).unwrap_or(0) / 1000);
+            let _ =
+                writeln!(output, "{name}{labels} {value} {}", parse(&cpu.time).unwrap_or(0) / 1000);
         }
     };
     family("container_start_time_seconds", "gauge", &containers, starts);
-    for (scope, rows) in
-        [("container", containers), ("pod", pods), ("node", vec![(String::new(), &node.cpu, &node.memory)])]
-    {
-        let seconds = rows.iter().map(|(_, cpu, _)| cpu.usage_core_nano_seconds as f64 / 1e9).collect();
+    for (scope, rows) in [
+        ("container", containers),
+        ("pod", pods),
+        ("node", vec![(String::new(), &node.cpu, &node.memory)]),
+    ] {
+        let seconds =
+            rows.iter().map(|(_, cpu, _)| cpu.usage_core_nano_seconds as f64 / 1e9).collect();
         family(&format!("{scope}_cpu_usage_seconds_total"), "counter", &rows, seconds);
         let bytes = rows.iter().map(|(.., memory)| memory.working_set_bytes as f64).collect();
         family(&format!("{scope}_memory_working_set_bytes"), "gauge", &rows, bytes);
@@ -180,7 +214,11 @@ pub fn resource_metrics(Summary { pods: all, node }: &Summary) -> String {
 }
 
 /// Measures a pod's emptyDirs on disk, its logs and its writable layers.
-pub async fn storage(context: &Context, handle: &PodHandle, stats: &Containers) -> Result<StorageUsage> {
+pub async fn storage(
+    context: &Context,
+    handle: &PodHandle,
+    stats: &Containers,
+) -> Result<StorageUsage> {
     let (pod, mut usage) = (handle.pod(), StorageUsage::default());
     for instance in &handle.report().observed.instances {
         usage
@@ -190,9 +228,15 @@ pub async fn storage(context: &Context, handle: &PodHandle, stats: &Containers) 
     }
     let dirs = context.dirs(&pod);
     let measure = move || {
-        usage.containers.iter_mut().for_each(|(name, bytes)| *bytes += files::disk_usage(&dirs.logs.join(name)));
-        let on_disk =
-            pod.spec().volumes().iter().filter(|v| v.empty_dir().is_present() && v.empty_dir().medium().is_empty());
+        usage
+            .containers
+            .iter_mut()
+            .for_each(|(name, bytes)| *bytes += files::disk_usage(&dirs.logs.join(name)));
+        let on_disk = pod
+            .spec()
+            .volumes()
+            .iter()
+            .filter(|v| v.empty_dir().is_present() && v.empty_dir().medium().is_empty());
         usage.volumes = on_disk
             .map(|v| v.name())
             .map(|name| (name.to_owned(), files::disk_usage(&dirs.own_volume("empty-dir", name))))

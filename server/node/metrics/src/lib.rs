@@ -39,9 +39,17 @@ impl Page {
     }
 
     /// Adds the samples of a histogram.
-    pub fn histogram(&mut self, name: &'static str, help: &str, labels: &Labels<'_>, times: &Distribution) {
+    pub fn histogram(
+        &mut self,
+        name: &'static str,
+        help: &str,
+        labels: &Labels<'_>,
+        times: &Distribution,
+    ) {
         let (text, mut count) = (self.family(name, "histogram", help), 0);
-        for (bound, more) in times.bounds.iter().map(f64::to_string).chain(["+Inf".to_owned()]).zip(&times.counts) {
+        for (bound, more) in
+            times.bounds.iter().map(f64::to_string).chain(["+Inf".to_owned()]).zip(&times.counts)
+        {
             count += more;
             write_sample(text, [name, "_bucket"], labels, Some(&bound), count as f64);
         }
@@ -63,7 +71,13 @@ impl Page {
     }
 }
 
-fn write_sample(text: &mut String, name: [&str; 2], labels: &Labels<'_>, bound: Option<&str>, value: f64) {
+fn write_sample(
+    text: &mut String,
+    name: [&str; 2],
+    labels: &Labels<'_>,
+    bound: Option<&str>,
+    value: f64,
+) {
     text.extend(name);
     let mut separator = '{';
     for (label, content) in labels.iter().copied().chain(bound.map(|bound| ("le", bound))) {
@@ -119,7 +133,8 @@ impl<T, const N: usize> Family<T, N> {
 
     fn update(&self, values: [&str; N], new: impl FnOnce() -> T, change: impl FnOnce(&mut T)) {
         let mut series = self.series.lock();
-        let found = series.iter().position(|(known, _)| known.iter().map(|value| &**value).eq(values));
+        let found =
+            series.iter().position(|(known, _)| known.iter().map(|value| &**value).eq(values));
         let at = found.unwrap_or_else(|| {
             series.push((values.map(Box::from), new()));
             series.len() - 1
@@ -218,8 +233,13 @@ events{why="d"} 2
         }
         times.write(&mut page);
         let text: String = page.into_chunks().collect();
-        let samples =
-            [r#"t_bucket{le="0.5"} 1"#, r#"t_bucket{le="1"} 2"#, r#"t_bucket{le="+Inf"} 3"#, "t_sum 3.25", "t_count 3"];
+        let samples = [
+            r#"t_bucket{le="0.5"} 1"#,
+            r#"t_bucket{le="1"} 2"#,
+            r#"t_bucket{le="+Inf"} 3"#,
+            "t_sum 3.25",
+            "t_count 3",
+        ];
         assert_eq!(text.lines().skip(2).collect::<Vec<_>>(), samples);
     }
 }

@@ -26,7 +26,9 @@ pub type Peers = BTreeMap<Key, Peer>;
 pub fn peers<'a>(subnets: impl Iterator<Item = (IpNet, IpAddr, &'a str)>) -> Peers {
     let mut peers = Peers::new();
     for (subnet, address, key) in subnets {
-        let Some(key) = BASE64_STANDARD.decode(key).ok().and_then(|key| key.try_into().ok()) else { continue };
+        let Some(key) = BASE64_STANDARD.decode(key).ok().and_then(|key| key.try_into().ok()) else {
+            continue;
+        };
         let peer = peers.entry(key).or_default();
         // The port is the VXLAN tunnel's, so firewalls need no other rule.
         peer.endpoint.get_or_insert(SocketAddr::new(address, VXLAN_PORT));
@@ -54,7 +56,8 @@ impl Encryption {
             device = link.read()?;
         }
         if device.port != VXLAN_PORT {
-            link.set_port(VXLAN_PORT).with_context(|| format!("listening on UDP port {VXLAN_PORT}"))?;
+            link.set_port(VXLAN_PORT)
+                .with_context(|| format!("listening on UDP port {VXLAN_PORT}"))?;
         }
         for key in device.peers.keys().filter(|key| !peers.contains_key(*key)) {
             link.set_peer(key, None)?;
@@ -64,7 +67,10 @@ impl Encryption {
                 tracing::warn!(?peer.ranges, "a WireGuard peer cannot be added: {error}");
             }
         }
-        Ok(Self { public_key: BASE64_STANDARD.encode(device.public_key.context("the link has no key")?), peers })
+        Ok(Self {
+            public_key: BASE64_STANDARD.encode(device.public_key.context("the link has no key")?),
+            peers,
+        })
     }
 
     /// Writes the public key into the Node, unless that has it.
@@ -72,10 +78,14 @@ impl Encryption {
         if published == self.public_key {
             return;
         }
-        let patch = typed!(Node { metadata: { annotations: { WIREGUARD_KEY => self.public_key } } });
+        let patch =
+            typed!(Node { metadata: { annotations: { WIREGUARD_KEY => self.public_key } } });
         let path = format!("/api/v1/nodes/{node}");
-        let written =
-            async { anyhow::Ok(tokio::time::timeout(PUBLISH_LIMIT, client.merge(&path, patch.json())).await??) };
+        let written = async {
+            anyhow::Ok(
+                tokio::time::timeout(PUBLISH_LIMIT, client.merge(&path, patch.json())).await??,
+            )
+        };
         if let Err(error) = written.await {
             tracing::warn!("cannot publish this node's WireGuard key: {error:#}");
         }
@@ -97,8 +107,13 @@ mod tests {
             ("10.42.4.0/24", "?"),
         ];
         let found =
-            peers(rows.iter().map(|(subnet, key)| (subnet.parse().unwrap(), "192.0.2.2".parse().unwrap(), *key)));
+            peers(rows.iter().map(|(subnet, key)| {
+                (subnet.parse().unwrap(), "192.0.2.2".parse().unwrap(), *key)
+            }));
         let ranges = ["10.42.1.0/24", "fd42:1::/64"].map(|it| it.parse().unwrap()).into();
-        assert_eq!(found, Peers::from([([7; 32], Peer { endpoint: "192.0.2.2:8472".parse().ok(), ranges })]));
+        assert_eq!(
+            found,
+            Peers::from([([7; 32], Peer { endpoint: "192.0.2.2:8472".parse().ok(), ranges })])
+        );
     }
 }

@@ -37,7 +37,8 @@ use kernel::nft;
 pub use options::{Flags, Options};
 
 /// The tables of [`without_dns_refusals`]. A running agent would revert a change of its own tables.
-const UPGRADE_TABLES: [(Family, &str); 2] = [(Family::V4, "ip trireme-upgrade"), (Family::V6, "ip6 trireme-upgrade")];
+const UPGRADE_TABLES: [(Family, &str); 2] =
+    [(Family::V4, "ip trireme-upgrade"), (Family::V6, "ip6 trireme-upgrade")];
 
 /// The running network of a node. Dropping it leaves the kernel as it is.
 pub struct Network {
@@ -55,8 +56,7 @@ impl Network {
     pub fn start(options: Options) -> BoxFuture<'static, Result<Self>> {
         Box::pin(async move {
             let dns_sockets = Arc::new(dns::Sockets::inherit());
-            let hint =
-                "nftables cannot be used: install the package nftables (0.9.8 or newer), and run with CAP_NET_ADMIN";
+            let hint = "nftables cannot be used: install the package nftables (0.9.8 or newer), and run with CAP_NET_ADMIN";
             nft::check("add table ip trireme").await.context(hint)?;
             Netlink::open()?.uplink(options.address).await?;
             let known: Vec<IpAddr> = run_dir::load(run_dir::CLUSTER_DNS)?;
@@ -92,7 +92,11 @@ impl Network {
 pub async fn without_dns_refusals<T>(restart: impl Future<Output = T>) -> T {
     for (family, table) in UPGRADE_TABLES {
         // The kernel may lack a family, and no failure is a reason to stop an upgrade.
-        let _ = nft::apply(&format!("table {table} {{\n{}}}\n", server_rule_planner::dns_refusals_chain(family))).await;
+        let _ = nft::apply(&format!(
+            "table {table} {{\n{}}}\n",
+            server_rule_planner::dns_refusals_chain(family)
+        ))
+        .await;
     }
     let outcome = restart.await;
     delete_upgrade_tables().await;
@@ -123,7 +127,8 @@ pub async fn clean_up(cni_dirs: &(PathBuf, PathBuf)) -> Result<()> {
     cni::install::remove(cni_dirs)?;
     cni::remove_links(&netlink).await?;
     routes::remove_all(&netlink).await?;
-    nft::apply(&[Family::V4, Family::V6].map(server_rule_planner::deletion_script).concat()).await?;
+    nft::apply(&[Family::V4, Family::V6].map(server_rule_planner::deletion_script).concat())
+        .await?;
     delete_upgrade_tables().await;
     drop(dns::Sockets::inherit());
     run_dir::remove()

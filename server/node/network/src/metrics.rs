@@ -6,10 +6,13 @@ use api_kinds::networking::cidr::Family;
 use server_node_metrics::{Counter, Histogram, Page};
 
 /// kube-proxy's bounds for a transaction, in seconds.
-const SYNC_BOUNDS: &[f64] =
-    &[0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.024, 2.048, 4.096, 8.192, 16.384];
+const SYNC_BOUNDS: &[f64] = &[
+    0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.024, 2.048, 4.096,
+    8.192, 16.384,
+];
 /// Some of its 80 bounds for the delay of a change.
-const DELAY_BOUNDS: &[f64] = &[0.25, 0.5, 1.0, 2.0, 3.0, 5.0, 10.0, 20.0, 30.0, 45.0, 60.0, 90.0, 120.0, 180.0, 300.0];
+const DELAY_BOUNDS: &[f64] =
+    &[0.25, 0.5, 1.0, 2.0, 3.0, 5.0, 10.0, 20.0, 30.0, 45.0, 60.0, 90.0, 120.0, 180.0, 300.0];
 
 pub static SYNCS: Histogram<1> = Histogram::new(
     "kubeproxy_sync_proxy_rules_duration_seconds",
@@ -36,10 +39,16 @@ pub static FAILURES: Counter<1> = Counter::new(
 );
 pub static SERVICE_CHANGES: Counter<0> =
     Counter::new("kubeproxy_sync_proxy_rules_service_changes_total", "Changes of Services.", []);
-pub static ENDPOINT_CHANGES: Counter<0> =
-    Counter::new("kubeproxy_sync_proxy_rules_endpoint_changes_total", "Changes of EndpointSlices.", []);
-pub static HEALTH_ANSWERS: Counter<1> =
-    Counter::new("kubeproxy_proxy_healthz_total", "Answers of /healthz, by their status.", ["code"]);
+pub static ENDPOINT_CHANGES: Counter<0> = Counter::new(
+    "kubeproxy_sync_proxy_rules_endpoint_changes_total",
+    "Changes of EndpointSlices.",
+    [],
+);
+pub static HEALTH_ANSWERS: Counter<1> = Counter::new(
+    "kubeproxy_proxy_healthz_total",
+    "Answers of /healthz, by their status.",
+    ["code"],
+);
 pub static LIVENESS_ANSWERS: Counter<1> =
     Counter::new("kubeproxy_proxy_livez_total", "Answers of /livez, by their status.", ["code"]);
 

@@ -52,7 +52,12 @@ pub struct Routes {
 }
 
 impl Routes {
-    pub async fn new(state: Arc<State>, netlink: Netlink, uplink: Uplink, flags: &Flags) -> Result<Self> {
+    pub async fn new(
+        state: Arc<State>,
+        netlink: Netlink,
+        uplink: Uplink,
+        flags: &Flags,
+    ) -> Result<Self> {
         let mode = flags.pod_network;
         let tunnel = ensure_tunnel(&netlink, state.node.address, mode).await?;
         let tunnel_mtu = tunnel_mtu(&uplink, mode).min(pod_mtu(flags, &uplink));
@@ -115,7 +120,10 @@ impl Routes {
     /// Restores what the kernel does not announce with the routes: the firewalls' exceptions, and by the next `update` WireGuard's peers.
     pub async fn refresh(&mut self) {
         self.encryption = None;
-        if self.state.take_foreign_changes() || self.lacks_exceptions || firewall::has_legacy_tables() {
+        if self.state.take_foreign_changes()
+            || self.lacks_exceptions
+            || firewall::has_legacy_tables()
+        {
             let mut outcome = firewall::set_firewalld_zone(TUNNEL, true).await;
             for family in self.state.node.families() {
                 outcome = firewall::set_rules(family, TUNNEL, true).await.and(outcome);
@@ -133,10 +141,13 @@ impl Routes {
         if self.mode == PodNetwork::Wireguard {
             let peers = self.peers(&wanted);
             if self.encryption.as_ref().is_none_or(|encryption| encryption.peers != peers) {
-                self.encryption = Some(Encryption::set_up(self.tunnel, peers).await.context("setting up WireGuard")?);
+                self.encryption = Some(
+                    Encryption::set_up(self.tunnel, peers).await.context("setting up WireGuard")?,
+                );
             }
         }
-        let outdated: Vec<_> = self.installed.extract_if(.., |range, hop| wanted.get(range) != Some(hop)).collect();
+        let outdated: Vec<_> =
+            self.installed.extract_if(.., |range, hop| wanted.get(range) != Some(hop)).collect();
         for (range, hop) in outdated {
             if let Err(error) = self.remove(range, hop).await {
                 tracing::debug!(%range, "a route cannot be removed: {error:#}");
@@ -154,23 +165,31 @@ impl Routes {
     }
 
     fn peers(&self, wanted: &BTreeMap<IpNet, Hop>) -> Peers {
-        let (family, dataplane) = (Family::of(self.state.node.address), self.state.dataplane.read());
+        let (family, dataplane) =
+            (Family::of(self.state.node.address), self.state.dataplane.read());
         let subnets = dataplane.cluster().nodes().flat_map(|(_, node)| {
             let routed = node.subnets.iter().filter(|subnet| wanted.contains_key(subnet));
-            routed.filter_map(move |subnet| Some((*subnet, node.address(family)?, &*node.wireguard_key)))
+            routed.filter_map(move |subnet| {
+                Some((*subnet, node.address(family)?, &*node.wireguard_key))
+            })
         });
         encryption::peers(subnets)
     }
 
     fn wanted(&self) -> BTreeMap<IpNet, Hop> {
         let (own, dataplane) = (&self.state.node, self.state.dataplane.read());
-        let mut wanted: BTreeMap<_, _> = dataplane.cluster().service_ranges().map(|it| (it, Hop::Translated)).collect();
+        let mut wanted: BTreeMap<_, _> =
+            dataplane.cluster().service_ranges().map(|it| (it, Hop::Translated)).collect();
         for (_, node) in dataplane.cluster().nodes() {
-            wanted.extend(node.subnets.iter().filter_map(|subnet| Some((*subnet, self.hop(node, *subnet)?))));
+            wanted.extend(
+                node.subnets.iter().filter_map(|subnet| Some((*subnet, self.hop(node, *subnet)?))),
+            );
         }
         let families = own.families();
         // No object may cut the node off from its pods or its link.
-        let is_own = |range| own.subnets.iter().chain([&self.uplink.network]).any(|own| overlap(*own, range));
+        let is_own = |range| {
+            own.subnets.iter().chain([&self.uplink.network]).any(|own| overlap(*own, range))
+        };
         wanted.retain(|range, _| families.contains(&Family::of(range.addr())) && !is_own(*range));
         wanted
     }
@@ -178,8 +197,8 @@ impl Routes {
     fn hop(&self, node: &Node, subnet: IpNet) -> Option<Hop> {
         let family = Family::of(self.state.node.address);
         let address = node.address(family);
-        let is_neighbour =
-            address.is_some_and(|it| self.uplink.network.contains(&it)) && Family::of(subnet.addr()) == family;
+        let is_neighbour = address.is_some_and(|it| self.uplink.network.contains(&it))
+            && Family::of(subnet.addr()) == family;
         match self.mode {
             PodNetwork::HostGw if is_neighbour => address.map(Hop::Direct),
             PodNetwork::HostGw | PodNetwork::Vxlan => address.map(Hop::Tunnel),
@@ -214,7 +233,9 @@ impl Routes {
     async fn remove(&self, range: IpNet, hop: Hop) -> Result<()> {
         self.netlink.delete_cluster_route(range).await?;
         let Hop::Tunnel(node) = hop else { return Ok(()) };
-        self.netlink.delete_neighbour(self.netlink.neighbour(self.tunnel, gateway(range), mac_of(node))).await?;
+        self.netlink
+            .delete_neighbour(self.netlink.neighbour(self.tunnel, gateway(range), mac_of(node)))
+            .await?;
         if !self.installed.values().any(|other| *other == hop) {
             self.netlink.delete_neighbour(self.netlink.tunnel_end(self.tunnel, node)).await?;
         }
@@ -232,7 +253,10 @@ async fn ensure_tunnel(netlink: &Netlink, address: IpAddr, mode: PodNetwork) -> 
     netlink.delete_link(TUNNEL).await?;
     if mode == PodNetwork::Wireguard {
         let link = LinkWireguard::new(TUNNEL).build();
-        netlink.add_link(link).await.context("making a WireGuard link, which needs the kernel module wireguard")?;
+        netlink
+            .add_link(link)
+            .await
+            .context("making a WireGuard link, which needs the kernel module wireguard")?;
         return netlink.index(TUNNEL).await;
     }
     let link = LinkVxlan::new(TUNNEL, VNI).port(VXLAN_PORT).learning(false).address(mac.to_vec());
@@ -240,7 +264,10 @@ async fn ensure_tunnel(netlink: &Netlink, address: IpAddr, mode: PodNetwork) -> 
         IpAddr::V4(address) => link.local(address),
         IpAddr::V6(address) => link.local6(address),
     };
-    netlink.add_link(link.build()).await.context("making a VXLAN link, which needs the kernel module vxlan")?;
+    netlink
+        .add_link(link.build())
+        .await
+        .context("making a VXLAN link, which needs the kernel module vxlan")?;
     netlink.index(TUNNEL).await
 }
 
@@ -252,11 +279,13 @@ fn tunnel_mtu(uplink: &Uplink, mode: PodNetwork) -> u32 {
 }
 
 pub fn pod_mtu(flags: &Flags, uplink: &Uplink) -> u32 {
-    flags.pod_mtu.unwrap_or(if matches!(flags.pod_network, PodNetwork::Vxlan | PodNetwork::Wireguard) {
-        tunnel_mtu(uplink, flags.pod_network)
-    } else {
-        uplink.mtu.min(MTU_MAX)
-    })
+    flags.pod_mtu.unwrap_or(
+        if matches!(flags.pod_network, PodNetwork::Vxlan | PodNetwork::Wireguard) {
+            tunnel_mtu(uplink, flags.pod_network)
+        } else {
+            uplink.mtu.min(MTU_MAX)
+        },
+    )
 }
 
 pub async fn remove_all(netlink: &Netlink) -> Result<()> {

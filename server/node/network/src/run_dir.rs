@@ -42,9 +42,13 @@ pub fn save(name: &str, content: &impl Serialize) -> Result<()> {
 
 pub fn write_atomically(file: &Path, content: &[u8]) -> Result<()> {
     let new = file.with_extension("new");
-    fs::write(&new, content).and_then(|()| fs::rename(new, file)).with_context(|| format!("writing {}", file.display()))
+    fs::write(&new, content)
+        .and_then(|()| fs::rename(new, file))
+        .with_context(|| format!("writing {}", file.display()))
 }
 
 pub fn unless_missing<T: Default>(result: io::Result<T>) -> io::Result<T> {
-    result.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(T::default()) } else { Err(error) })
+    result.or_else(
+        |error| if error.kind() == ErrorKind::NotFound { Ok(T::default()) } else { Err(error) },
+    )
 }

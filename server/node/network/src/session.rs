@@ -31,11 +31,17 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 const REPAIR_PERIOD: Duration = Duration::from_secs(10);
 
 /// Runs one session after the other.
-pub async fn supervise(options: Options, cluster_dns: watch::Sender<Vec<IpAddr>>, dns_sockets: Arc<dns::Sockets>) {
+pub async fn supervise(
+    options: Options,
+    cluster_dns: watch::Sender<Vec<IpAddr>>,
+    dns_sockets: Arc<dns::Sockets>,
+) {
     loop {
-        let session = async { Session::open(&options, &cluster_dns).await?.run(&dns_sockets).await };
-        if let Err(error) =
-            contain_future(Part::Network, Box::pin(session)).await.unwrap_or_else(|panic| Err(panic.into()))
+        let session =
+            async { Session::open(&options, &cluster_dns).await?.run(&dns_sockets).await };
+        if let Err(error) = contain_future(Part::Network, Box::pin(session))
+            .await
+            .unwrap_or_else(|panic| Err(panic.into()))
         {
             tracing::error!("restarting the node's network: {error:#}");
             update_restart_problem(&error);
@@ -69,7 +75,10 @@ struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    async fn open(options: &'a Options, cluster_dns: &'a watch::Sender<Vec<IpAddr>>) -> Result<Self> {
+    async fn open(
+        options: &'a Options,
+        cluster_dns: &'a watch::Sender<Vec<IpAddr>>,
+    ) -> Result<Self> {
         let flags = &options.flags;
         let state = Arc::new(State::new(LocalNode {
             name: options.node.as_str().into(),
@@ -86,7 +95,8 @@ impl<'a> Session<'a> {
         sysctl::enable_forwarding(&state.node.families(), &uplink.name)?;
         let mut pod_network = None;
         if state.node.connects_pods {
-            let sandboxes = Sandboxes::load(state.clone(), netlink.clone(), pod_mtu(flags, &uplink))?;
+            let sandboxes =
+                Sandboxes::load(state.clone(), netlink.clone(), pod_mtu(flags, &uplink))?;
             let routes = Routes::new(state.clone(), netlink, uplink.clone(), flags).await?;
             pod_network = Some((routes, Arc::new(sandboxes)));
         }
@@ -115,7 +125,9 @@ impl<'a> Session<'a> {
                 }
             }
             let problems = self.state.dataplane.write().take_problems();
-            problems.into_iter().for_each(|problem| reporter.report(&self.options.client, &self.options.node, problem));
+            problems.into_iter().for_each(|problem| {
+                reporter.report(&self.options.client, &self.options.node, problem)
+            });
             if needs_routes || has_waited {
                 self.update_routes().await?;
             }
@@ -173,7 +185,9 @@ impl<'a> Session<'a> {
         if let Some((routes, _)) = &mut self.pod_network {
             routes.update().await?;
             if let (Some(encryption), Some(own)) = (&routes.encryption, own) {
-                encryption.publish(&self.options.client, &self.options.node, &own.wireguard_key).await;
+                encryption
+                    .publish(&self.options.client, &self.options.node, &own.wireguard_key)
+                    .await;
             }
         }
         Ok(())
@@ -206,8 +220,10 @@ impl<'a> Session<'a> {
 }
 
 async fn own_subnets(options: &Options) -> Vec<IpNet> {
-    let mut node =
-        Reflector::new(&options.client, format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}", options.node));
+    let mut node = Reflector::new(
+        &options.client,
+        format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}", options.node),
+    );
     loop {
         let found = match node.next().await {
             Change::Replaced(nodes) => nodes.first().map(View::of).and_then(Node::read),

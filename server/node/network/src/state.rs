@@ -60,11 +60,16 @@ impl State {
         if self.is_healthy().await {
             match self.transact(false).await {
                 Ok(()) if *self.is_programmed.borrow() => return Ok(()),
-                Ok(()) => tracing::warn!("loading all rules again: another program has changed them"),
+                Ok(()) => {
+                    tracing::warn!("loading all rules again: another program has changed them")
+                }
                 Err(error) => tracing::warn!("reloading all rules: {error:#}"),
             }
         }
-        for family in [Family::V4, Family::V6].into_iter().filter(|family| !self.node.families().contains(family)) {
+        for family in [Family::V4, Family::V6]
+            .into_iter()
+            .filter(|family| !self.node.families().contains(family))
+        {
             // An earlier agent may have had the family. A kernel without it refuses.
             let _ = nft::apply(&deletion_script(family)).await;
         }
@@ -74,7 +79,9 @@ impl State {
                 return Ok(());
             }
         }
-        tracing::warn!("other programs keep changing nftables: a change of the rules may have gone unnoticed");
+        tracing::warn!(
+            "other programs keep changing nftables: a change of the rules may have gone unnoticed"
+        );
         self.is_programmed.send_replace(true);
         Ok(())
     }
@@ -104,7 +111,8 @@ impl State {
             }
         }
         if (all || !udp.is_empty())
-            && let Err(error) = tokio::task::spawn_blocking(move || conntrack::delete_stale(&udp, all)).await?
+            && let Err(error) =
+                tokio::task::spawn_blocking(move || conntrack::delete_stale(&udp, all)).await?
         {
             tracing::warn!(%error, "UDP flows to former endpoints cannot be deleted");
         }
@@ -118,7 +126,9 @@ impl State {
         while retired.wait_for(|all| !all.is_empty()).await.is_ok() {
             let taken = self.retired.send_replace(BTreeSet::new());
             tokio::time::sleep(ANSWER_LIMIT).await;
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || conntrack::delete_unanswered(&taken)).await {
+            if let Ok(Err(error)) =
+                tokio::task::spawn_blocking(move || conntrack::delete_unanswered(&taken)).await
+            {
                 tracing::warn!(%error, "unanswered connections to former endpoints cannot be deleted");
             }
         }
@@ -134,10 +144,14 @@ impl State {
         let (before, own) = (generation(), u8::from(!script.is_empty()));
         let result = nft::apply(script).await;
         // Where announcements are missing, only the number of transactions tells of another program's.
-        let was_alone = || before.zip(generation()).is_none_or(|(old, new)| new.wrapping_sub(old) <= own.into());
+        let was_alone = || {
+            before.zip(generation()).is_none_or(|(old, new)| new.wrapping_sub(old) <= own.into())
+        };
         let is_intact = if all {
             *monitor = Monitor::open()
-                .inspect_err(|error| tracing::warn!(%error, "cannot watch for changes of the rules"))
+                .inspect_err(
+                    |error| tracing::warn!(%error, "cannot watch for changes of the rules"),
+                )
                 .ok();
             self.has_foreign_changes.store(true, Ordering::Relaxed);
             was_alone()
@@ -154,7 +168,8 @@ impl State {
 
     fn changes(&self, monitor: Option<&Monitor>) -> Changes {
         let changes = monitor.map(Monitor::changes).unwrap_or_default();
-        self.has_foreign_changes.fetch_or(changes.of_other_tables > 0 || changes.is_incomplete, Ordering::Relaxed);
+        self.has_foreign_changes
+            .fetch_or(changes.of_other_tables > 0 || changes.is_incomplete, Ordering::Relaxed);
         changes
     }
 

@@ -33,9 +33,12 @@ pub type QuorumCheck = Box<dyn Fn(Duration) -> BoxFuture<'static, bool> + Send +
 pub fn link_of(address: Ipv4Addr) -> Result<String> {
     let is_beside = |own: Ipv4Addr, mask: Ipv4Addr| own != address && own & mask == address & mask;
     let found = getifaddrs()?.find_map(|it| {
-        is_beside(it.address?.as_sockaddr_in()?.ip(), it.netmask?.as_sockaddr_in()?.ip()).then_some(it.interface_name)
+        is_beside(it.address?.as_sockaddr_in()?.ip(), it.netmask?.as_sockaddr_in()?.ip())
+            .then_some(it.interface_name)
     });
-    found.with_context(|| format!("the virtual address {address} must be an unused one in a subnet of this machine"))
+    found.with_context(|| {
+        format!("the virtual address {address} must be an unused one in a subnet of this machine")
+    })
 }
 
 /// Checks that a new cluster can take the address.
@@ -44,8 +47,9 @@ pub fn link_of(address: Ipv4Addr) -> Result<String> {
 /// When it is in no subnet of this machine, or a machine uses it.
 pub async fn check_unused(address: Ipv4Addr) -> Result<()> {
     let arp = ArpSocket::open(&link_of(address)?)?;
-    let subnets =
-        getifaddrs()?.filter_map(|it| Some((it.address?.as_sockaddr_in()?.ip(), it.netmask?.as_sockaddr_in()?.ip())));
+    let subnets = getifaddrs()?.filter_map(|it| {
+        Some((it.address?.as_sockaddr_in()?.ip(), it.netmask?.as_sockaddr_in()?.ip()))
+    });
     // A master holds the address without a subnet.
     for (own, mask) in subnets.filter(|(_, mask)| *mask != Ipv4Addr::BROADCAST) {
         ensure!(
@@ -57,7 +61,9 @@ pub async fn check_unused(address: Ipv4Addr) -> Result<()> {
         arp.probe(address).with_context(|| format!("asking whether {address} is in use"))?;
         if let Ok(mac) = tokio::time::timeout(PROBE_WAIT, arp.user_of(address)).await {
             let mac = mac?.map(|byte| format!("{byte:02x}")).join(":");
-            bail!("the virtual address {address} is in use, by the machine {mac}: choose an unused one");
+            bail!(
+                "the virtual address {address} is in use, by the machine {mac}: choose an unused one"
+            );
         }
     }
     Ok(())
@@ -65,7 +71,11 @@ pub async fn check_unused(address: Ipv4Addr) -> Result<()> {
 
 /// Holds the address while `leads` is true. A failure is logged and tried again: the link may come later.
 #[inline(never)] // Boxed, to be compiled in this crate alone.
-pub fn hold(address: Ipv4Addr, mut leads: watch::Receiver<bool>, has_quorum: QuorumCheck) -> BoxFuture<'static, ()> {
+pub fn hold(
+    address: Ipv4Addr,
+    mut leads: watch::Receiver<bool>,
+    has_quorum: QuorumCheck,
+) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         while leads.wait_for(|leads| *leads).await.is_ok() {
             if let Err(error) = hold_while_leading(address, &mut leads, &has_quorum).await {

@@ -26,8 +26,11 @@ impl Watches {
             unlisted: BTreeSet::new(),
             endpoints_changed_at: None,
         };
-        let always = [Resource::Services, Resource::EndpointSlices, Resource::ServiceCidrs, Resource::Nodes];
-        for resource in always.into_iter().chain(enforces_policies.then_some(Resource::NetworkPolicies)) {
+        let always =
+            [Resource::Services, Resource::EndpointSlices, Resource::ServiceCidrs, Resource::Nodes];
+        for resource in
+            always.into_iter().chain(enforces_policies.then_some(Resource::NetworkPolicies))
+        {
             watches.start(resource);
         }
         watches
@@ -70,8 +73,11 @@ impl Watches {
     }
 
     async fn next_changes(&mut self) -> Vec<(Resource, Change)> {
-        let waits: Vec<_> =
-            self.reflectors.iter_mut().map(|(of, it)| Box::pin(async { (*of, it.next().await) })).collect();
+        let waits: Vec<_> = self
+            .reflectors
+            .iter_mut()
+            .map(|(of, it)| Box::pin(async { (*of, it.next().await) }))
+            .collect();
         let mut changes = vec![select_all(waits).await.0];
         for (resource, reflector) in &mut self.reflectors {
             changes.extend(std::iter::from_fn(|| Some((*resource, reflector.try_next()?))));

@@ -46,7 +46,12 @@ pub fn of_network(table: &str) -> Vec<Reading> {
         }
         let counts: Vec<_> = counts.split_whitespace().collect();
         readings.extend(COLUMNS.into_iter().filter_map(|(at, name, help)| {
-            Some(Reading { name, help, label: Some(("interface", link.to_owned())), value: number(counts.get(at)?)? })
+            Some(Reading {
+                name,
+                help,
+                label: Some(("interface", link.to_owned())),
+                value: number(counts.get(at)?)?,
+            })
         }));
     }
     readings
@@ -73,31 +78,49 @@ fn cpu(version: CgroupVersion, file: &dyn Fn(&str) -> String) -> Vec<Reading> {
     let ([total, user, system, throttled], [quota, period, shares]) = match version {
         CgroupVersion::V1 => {
             let ticks = file("cpuacct.stat");
-            let [user, system] = ["user", "system"].map(|key| per(field(&ticks, key), TICKS_A_SECOND));
+            let [user, system] =
+                ["user", "system"].map(|key| per(field(&ticks, key), TICKS_A_SECOND));
             (
-                [per(number(&file("cpuacct.usage")), 1e9), user, system, per(field(&stat, "throttled_time"), 1e9)],
-                ["cpu.cfs_quota_us", "cpu.cfs_period_us", "cpu.shares"].map(|name| number(&file(name))),
+                [
+                    per(number(&file("cpuacct.usage")), 1e9),
+                    user,
+                    system,
+                    per(field(&stat, "throttled_time"), 1e9),
+                ],
+                ["cpu.cfs_quota_us", "cpu.cfs_period_us", "cpu.shares"]
+                    .map(|name| number(&file(name))),
             )
         }
         CgroupVersion::V2 => {
             let max = file("cpu.max");
             let (quota, period) = max.split_once(' ').unwrap_or_default();
-            let shares = number(&file("cpu.weight")).map(|weight| (2.0 + (weight - 1.0) * 262_142.0 / 9999.0).floor());
+            let shares = number(&file("cpu.weight"))
+                .map(|weight| (2.0 + (weight - 1.0) * 262_142.0 / 9999.0).floor());
             (
-                ["usage_usec", "user_usec", "system_usec", "throttled_usec"].map(|key| per(field(&stat, key), 1e6)),
+                ["usage_usec", "user_usec", "system_usec", "throttled_usec"]
+                    .map(|key| per(field(&stat, key), 1e6)),
                 [number(quota), number(period), shares],
             )
         }
     };
     // Only a cgroup with a quota has these: alerts divide by its periods.
     let quota = quota.filter(|quota| *quota > 0.0);
-    let [periods, throttled_periods] = ["nr_periods", "nr_throttled"].map(|key| quota.and(field(&stat, key)));
+    let [periods, throttled_periods] =
+        ["nr_periods", "nr_throttled"].map(|key| quota.and(field(&stat, key)));
     let mut readings = present([
         ("container_cpu_user_seconds_total", "Processor time in user mode.", user),
         ("container_cpu_system_seconds_total", "Processor time in the kernel.", system),
         ("container_cpu_cfs_periods_total", "Periods of the CPU quota that have passed.", periods),
-        ("container_cpu_cfs_throttled_periods_total", "Periods in which the quota ran out.", throttled_periods),
-        ("container_cpu_cfs_throttled_seconds_total", "Time for which it was throttled.", quota.and(throttled)),
+        (
+            "container_cpu_cfs_throttled_periods_total",
+            "Periods in which the quota ran out.",
+            throttled_periods,
+        ),
+        (
+            "container_cpu_cfs_throttled_seconds_total",
+            "Time for which it was throttled.",
+            quota.and(throttled),
+        ),
         ("container_spec_cpu_quota", "Microseconds of processor time in each period.", quota),
         ("container_spec_cpu_period", "Microseconds of a period of the CPU quota.", period),
         ("container_spec_cpu_shares", "Weight when processors are scarce.", shares),
@@ -110,14 +133,21 @@ fn cpu(version: CgroupVersion, file: &dyn Fn(&str) -> String) -> Vec<Reading> {
 fn memory(version: CgroupVersion, file: &dyn Fn(&str) -> String) -> Vec<Reading> {
     let (stat, value) = (file("memory.stat"), |name| number(&file(name)));
     let keys = match version {
-        CgroupVersion::V1 => ["total_rss", "total_cache", "total_mapped_file", "total_inactive_file"],
+        CgroupVersion::V1 => {
+            ["total_rss", "total_cache", "total_mapped_file", "total_inactive_file"]
+        }
         CgroupVersion::V2 => ["anon", "file", "file_mapped", "inactive_file"],
     };
     let [rss, cache, mapped, inactive] = keys.map(|key| field(&stat, key));
     let ([usage, peak, limit], [swap, failures, kills]) = match version {
         CgroupVersion::V1 => (
-            ["memory.usage_in_bytes", "memory.max_usage_in_bytes", "memory.limit_in_bytes"].map(value),
-            [field(&stat, "total_swap"), value("memory.failcnt"), field(&file("memory.oom_control"), "oom_kill")],
+            ["memory.usage_in_bytes", "memory.max_usage_in_bytes", "memory.limit_in_bytes"]
+                .map(value),
+            [
+                field(&stat, "total_swap"),
+                value("memory.failcnt"),
+                field(&file("memory.oom_control"), "oom_kill"),
+            ],
         ),
         CgroupVersion::V2 => {
             let events = file("memory.events");
@@ -130,10 +160,15 @@ fn memory(version: CgroupVersion, file: &dyn Fn(&str) -> String) -> Vec<Reading>
     // The root of cgroup v2 has no `memory.current`.
     let usage = usage.or_else(|| Some(rss? + cache?));
     let working_set = usage.map(|usage| (usage - inactive.unwrap_or(0.0)).max(0.0));
-    let [swap, limit] = [swap, limit.filter(|limit| *limit < UNLIMITED_ABOVE)].map(|it| usage.and(it.or(Some(0.0))));
+    let [swap, limit] = [swap, limit.filter(|limit| *limit < UNLIMITED_ABOVE)]
+        .map(|it| usage.and(it.or(Some(0.0))));
     present([
         ("container_memory_usage_bytes", "Memory in use, with all cached files.", usage),
-        ("container_memory_working_set_bytes", "Memory in use, without inactive files.", working_set),
+        (
+            "container_memory_working_set_bytes",
+            "Memory in use, without inactive files.",
+            working_set,
+        ),
         ("container_memory_max_usage_bytes", "The most memory that was in use.", peak),
         ("container_memory_rss", "Bytes of anonymous memory.", rss),
         ("container_memory_cache", "Bytes of cached files.", cache),
@@ -149,7 +184,13 @@ fn block_io(version: CgroupVersion, file: &dyn Fn(&str) -> String) -> Vec<Readin
     /// The file and the key of v1, the key of v2, and the metric.
     const ROWS: [(&str, &str, &str, &str, &str); 4] = [
         ("io_service_bytes", " Read ", " rbytes=", "container_fs_reads_bytes_total", "Bytes read."),
-        ("io_service_bytes", " Write ", " wbytes=", "container_fs_writes_bytes_total", "Bytes written."),
+        (
+            "io_service_bytes",
+            " Write ",
+            " wbytes=",
+            "container_fs_writes_bytes_total",
+            "Bytes written.",
+        ),
         ("io_serviced", " Read ", " rios=", "container_fs_reads_total", "Reads completed."),
         ("io_serviced", " Write ", " wios=", "container_fs_writes_total", "Writes completed."),
     ];
@@ -160,8 +201,14 @@ fn block_io(version: CgroupVersion, file: &dyn Fn(&str) -> String) -> Vec<Readin
             CgroupVersion::V2 => (file("io.stat"), v2_key),
         };
         readings.extend(text.lines().filter_map(|line| {
-            let (device, value) = (line.split(' ').next()?, line.split_once(key)?.1.split(' ').next()?);
-            Some(Reading { name, help, label: Some(("device", device.to_owned())), value: number(value)? })
+            let (device, value) =
+                (line.split(' ').next()?, line.split_once(key)?.1.split(' ').next()?);
+            Some(Reading {
+                name,
+                help,
+                label: Some(("device", device.to_owned())),
+                value: number(value)?,
+            })
         }));
     }
     readings
@@ -172,7 +219,11 @@ fn tasks(file: &dyn Fn(&str) -> String) -> Vec<Reading> {
     let limit = threads.and(number(&file("pids.max")).or(Some(0.0)));
     present([
         ("container_threads", "Processes and threads.", threads),
-        ("container_threads_max", "The most processes and threads allowed; 0 without a limit.", limit),
+        (
+            "container_threads_max",
+            "The most processes and threads allowed; 0 without a limit.",
+            limit,
+        ),
     ])
 }
 
@@ -189,7 +240,9 @@ mod tests {
     }
 
     fn read(version: CgroupVersion, files: &[(&str, &str)]) -> String {
-        let file = |name: &str| files.iter().find(|file| file.0 == name).map_or("", |file| file.1).to_owned();
+        let file = |name: &str| {
+            files.iter().find(|file| file.0 == name).map_or("", |file| file.1).to_owned()
+        };
         shown(&of_cgroup(version, &file))
     }
 
@@ -211,7 +264,10 @@ mod tests {
                 "memory.stat",
                 "rss 1\ntotal_rss_huge 2\ntotal_rss 600\ntotal_cache 400\ntotal_mapped_file 50\ntotal_inactive_file 300\ntotal_swap 7",
             ),
-            ("blkio.throttle.io_service_bytes_recursive", "8:0 Read 11\n8:0 Write 12\n8:0 Total 23\nTotal 23"),
+            (
+                "blkio.throttle.io_service_bytes_recursive",
+                "8:0 Read 11\n8:0 Write 12\n8:0 Total 23\nTotal 23",
+            ),
             ("blkio.throttle.io_serviced_recursive", "8:0 Read 1\n8:0 Write 2\nTotal 3"),
             ("pids.current", "5"),
             ("pids.max", "max"),
@@ -245,8 +301,14 @@ mod tests {
 
     #[test]
     fn what_a_cgroup_lacks_has_no_reading() {
-        assert_eq!(read(CgroupVersion::V1, &[("cpu.stat", "nr_periods 0"), ("cpu.cfs_quota_us", "-1")]), "");
-        assert_eq!(read(CgroupVersion::V2, &[("cpu.stat", "nr_periods 0"), ("cpu.max", "max 9")]), "spec_cpu_period=9");
+        assert_eq!(
+            read(CgroupVersion::V1, &[("cpu.stat", "nr_periods 0"), ("cpu.cfs_quota_us", "-1")]),
+            ""
+        );
+        assert_eq!(
+            read(CgroupVersion::V2, &[("cpu.stat", "nr_periods 0"), ("cpu.max", "max 9")]),
+            "spec_cpu_period=9"
+        );
         let root = read(CgroupVersion::V2, &[("memory.stat", "anon 6\nfile 4\ninactive_file 3")]);
         assert!(root.starts_with("memory_usage_bytes=10 memory_working_set_bytes=7 "), "{root}");
     }
@@ -254,7 +316,9 @@ mod tests {
     #[test]
     fn traffic_is_read_for_each_link_of_its_own() {
         let counts = "1 2 3 4 0 0 0 0 5 6 7 8 0 0 0 0";
-        let table = format!("Inter-| Receive\n face |bytes\n    lo: {counts}\n  eth0:{counts}\ntrp12: {counts}\n");
+        let table = format!(
+            "Inter-| Receive\n face |bytes\n    lo: {counts}\n  eth0:{counts}\ntrp12: {counts}\n"
+        );
         let expected = "receive_bytes_total[eth0]=1 receive_packets_total[eth0]=2 receive_errors_total[eth0]=3 \
             receive_packets_dropped_total[eth0]=4 transmit_bytes_total[eth0]=5 transmit_packets_total[eth0]=6 \
             transmit_errors_total[eth0]=7 transmit_packets_dropped_total[eth0]=8";

@@ -33,7 +33,11 @@ pub struct HostPort {
 
 /// The first free address of a subnet from `cursor` on, which is moved beyond it. Going round the subnet keeps an address
 /// unused for as long as possible: other nodes may still have rules for its last pod.
-pub fn next_address(subnet: IpNet, cursor: &mut u64, is_taken: impl Fn(IpAddr) -> bool) -> Option<IpAddr> {
+pub fn next_address(
+    subnet: IpNet,
+    cursor: &mut u64,
+    is_taken: impl Fn(IpAddr) -> bool,
+) -> Option<IpAddr> {
     // The first host is the gateway.
     let count = host_count(subnet).saturating_sub(1);
     (0..count).find_map(|_| {

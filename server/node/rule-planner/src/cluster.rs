@@ -58,25 +58,40 @@ pub(crate) struct Outdated {
 
 impl Cluster {
     /// Stores an object, or removes it.
-    pub(crate) fn set(&mut self, resource: Resource, name: Name, object: Option<&Value>, outdated: &mut Outdated) {
+    pub(crate) fn set(
+        &mut self,
+        resource: Resource,
+        name: Name,
+        object: Option<&Value>,
+        outdated: &mut Outdated,
+    ) {
         match resource {
-            Resource::Services => self.set_service(name, object.map(View::of).map(Service::read), outdated),
-            Resource::EndpointSlices => self.set_slice(name, object.map(View::of).map(EndpointSlice::read), outdated),
+            Resource::Services => {
+                self.set_service(name, object.map(View::of).map(Service::read), outdated)
+            }
+            Resource::EndpointSlices => {
+                self.set_slice(name, object.map(View::of).map(EndpointSlice::read), outdated)
+            }
             Resource::ServiceCidrs => {
                 let ranges = object.map(|object| parse_all(ServiceCIDR::of(object).spec().cidrs()));
                 outdated.topology |= store(&mut self.service_cidrs, name, ranges);
             }
             Resource::Nodes => {
-                outdated.topology |= store(&mut self.nodes, name, object.map(View::of).and_then(Node::read))
+                outdated.topology |=
+                    store(&mut self.nodes, name, object.map(View::of).and_then(Node::read))
             }
             Resource::NetworkPolicies => {
-                outdated.policies |= store(&mut self.policies, name, object.map(View::of).map(NetworkPolicy::read));
+                outdated.policies |=
+                    store(&mut self.policies, name, object.map(View::of).map(NetworkPolicy::read));
             }
             Resource::Namespaces => {
-                let labels = object.map(|object| Namespace::of(object).metadata().labels().json().clone());
+                let labels =
+                    object.map(|object| Namespace::of(object).metadata().labels().json().clone());
                 outdated.policies |= store(&mut self.namespace_labels, name, labels);
             }
-            Resource::Pods => outdated.policies |= store(&mut self.pods, name, object.map(Pod::read)),
+            Resource::Pods => {
+                outdated.policies |= store(&mut self.pods, name, object.map(Pod::read))
+            }
         }
     }
 
@@ -88,14 +103,17 @@ impl Cluster {
         self.balanced.remove(&name);
         if let Some(new) = new {
             self.by_address.extend(new.cluster_ips.iter().map(indexed));
-            self.balanced.extend((new.is_announced || new.health_check_port.is_some()).then(|| name.clone()));
+            self.balanced.extend(
+                (new.is_announced || new.health_check_port.is_some()).then(|| name.clone()),
+            );
             self.services.insert(name.clone(), Box::new(new));
         }
         outdated.services.insert(name);
     }
 
     fn set_slice(&mut self, name: Name, new: Option<EndpointSlice>, outdated: &mut Outdated) {
-        let indexed = |endpoint: &Endpoint| (endpoint.address, Resource::EndpointSlices, name.clone());
+        let indexed =
+            |endpoint: &Endpoint| (endpoint.address, Resource::EndpointSlices, name.clone());
         if let Some(old) = self.slices.remove(&name) {
             for endpoint in &old.endpoints {
                 self.by_address.remove(&indexed(endpoint));
@@ -104,7 +122,9 @@ impl Cluster {
             outdated.services.insert(old.service);
         }
         if let Some(new) = new {
-            self.by_address.extend(new.endpoints.iter().filter(|endpoint| !endpoint.hostname.is_empty()).map(indexed));
+            self.by_address.extend(
+                new.endpoints.iter().filter(|endpoint| !endpoint.hostname.is_empty()).map(indexed),
+            );
             self.slices_by_service.insert((new.service.clone(), name.clone()));
             outdated.services.insert(new.service.clone());
             self.slices.insert(name, Box::new(new));
@@ -125,7 +145,9 @@ impl Cluster {
 
     pub(crate) fn slices_of(&self, service: &Name) -> impl Iterator<Item = &EndpointSlice> {
         let from_first = self.slices_by_service.range((service.clone(), Name::default())..);
-        from_first.take_while(move |(owner, _)| owner == service).map(|(_, slice)| &*self.slices[slice])
+        from_first
+            .take_while(move |(owner, _)| owner == service)
+            .map(|(_, slice)| &*self.slices[slice])
     }
 
     pub(crate) fn endpoints(&self, service: &Name) -> impl Iterator<Item = &Endpoint> {
@@ -133,22 +155,27 @@ impl Cluster {
     }
 
     /// The endpoints behind one port of a Service, each with the address that connections go to.
-    pub(crate) fn targets(&self, service: &Name, port: &Port) -> impl Iterator<Item = (SocketAddr, &Endpoint)> {
+    pub(crate) fn targets(
+        &self,
+        service: &Name,
+        port: &Port,
+    ) -> impl Iterator<Item = (SocketAddr, &Endpoint)> {
         self.slices_of(service).filter(|slice| !slice.is_headless).flat_map(|slice| {
             let number = Port::find(&slice.ports, &port.name, port.protocol);
-            slice
-                .endpoints
-                .iter()
-                .filter_map(move |endpoint| Some((SocketAddr::new(endpoint.address, number?), endpoint)))
+            slice.endpoints.iter().filter_map(move |endpoint| {
+                Some((SocketAddr::new(endpoint.address, number?), endpoint))
+            })
         })
     }
 
     /// The Services that have an address: as their cluster IP, or as that of an endpoint with a host name.
     pub(crate) fn services_at(&self, address: IpAddr) -> impl Iterator<Item = &Name> {
         let from_first = self.by_address.range((address, Resource::Services, Name::default())..);
-        from_first.take_while(move |entry| entry.0 == address).map(|(_, resource, name)| match resource {
-            Resource::EndpointSlices => &self.slices[name].service,
-            _ => name,
+        from_first.take_while(move |entry| entry.0 == address).map(|(_, resource, name)| {
+            match resource {
+                Resource::EndpointSlices => &self.slices[name].service,
+                _ => name,
+            }
         })
     }
 
@@ -178,7 +205,10 @@ impl Cluster {
 
     /// The cluster IPs of `kube-dns`.
     pub fn dns_addresses(&self) -> Vec<IpAddr> {
-        self.services.get(&Name::dns_service()).map(|service| service.cluster_ips.to_vec()).unwrap_or_default()
+        self.services
+            .get(&Name::dns_service())
+            .map(|service| service.cluster_ips.to_vec())
+            .unwrap_or_default()
     }
 
     /// The endpoints of the `kubernetes` Service that a pod's packets can be sent to.

@@ -49,9 +49,9 @@ impl Dataplane {
     pub fn apply(&mut self, resource: Resource, object: &Value) {
         let name = Name::of(object);
         // An object is read before anything is stored, so after a panic its last version stays.
-        if let Err(panic) =
-            contain(Part::Network, || self.cluster.set(resource, name.clone(), Some(object), &mut self.outdated))
-        {
+        if let Err(panic) = contain(Part::Network, || {
+            self.cluster.set(resource, name.clone(), Some(object), &mut self.outdated)
+        }) {
             self.rules.problems.push(Problem::panic(resource, &name, &panic));
             if resource == Resource::NetworkPolicies {
                 // It may be all that protects some pods.
@@ -121,7 +121,8 @@ impl Dataplane {
 
     fn update_rules(&mut self) {
         let mut outdated = std::mem::take(&mut self.outdated);
-        if let Some(node) = self.cluster.node(&self.node.name).filter(|node| node.zone != self.zone) {
+        if let Some(node) = self.cluster.node(&self.node.name).filter(|node| node.zone != self.zone)
+        {
             self.zone = node.zone.clone();
             outdated.services.extend(self.cluster.names(Resource::Services));
         }

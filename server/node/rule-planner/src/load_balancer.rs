@@ -11,12 +11,17 @@ use crate::objects::Name;
 
 /// The Services that have a `healthCheckNodePort`, by that port.
 pub fn health_checks(cluster: &Cluster) -> BTreeMap<u16, Name> {
-    cluster.balanced.iter().filter_map(|name| Some((cluster.services[name].health_check_port?, name.clone()))).collect()
+    cluster
+        .balanced
+        .iter()
+        .filter_map(|name| Some((cluster.services[name].health_check_port?, name.clone())))
+        .collect()
 }
 
 /// How many ready endpoints a Service has on a node.
 pub fn local_endpoints(cluster: &Cluster, service: &Name, node: &str) -> usize {
-    let local = cluster.endpoints(service).filter(|endpoint| endpoint.is_ready && endpoint.node == node);
+    let local =
+        cluster.endpoints(service).filter(|endpoint| endpoint.is_ready && endpoint.node == node);
     local.map(|endpoint| endpoint.address).collect::<BTreeSet<_>>().len()
 }
 
@@ -25,14 +30,23 @@ pub fn local_endpoints(cluster: &Cluster, service: &Name, node: &str) -> usize {
 pub fn candidacies(cluster: &Cluster, own_name: &str) -> BTreeMap<Ipv4Addr, Vec<IpAddr>> {
     let mut all = BTreeMap::new();
     for (name, service) in cluster.balanced.iter().map(|name| (name, &cluster.services[name])) {
-        let Some(IpAddr::V4(address)) = service.balancer_ips.first().filter(|_| service.is_announced) else { continue };
-        let mut nodes: Vec<_> = cluster.nodes().filter(|(_, node)| node.takes_external_traffic).collect();
+        let Some(IpAddr::V4(address)) =
+            service.balancer_ips.first().filter(|_| service.is_announced)
+        else {
+            continue;
+        };
+        let mut nodes: Vec<_> =
+            cluster.nodes().filter(|(_, node)| node.takes_external_traffic).collect();
         nodes.sort_by_cached_key(|(node, _)| {
-            let lacks_endpoints = service.external_local && local_endpoints(cluster, name, node) == 0;
+            let lacks_endpoints =
+                service.external_local && local_endpoints(cluster, name, node) == 0;
             (lacks_endpoints, xxh3_64(format!("{address} {node}").as_bytes()))
         });
         if let Some(rank) = nodes.iter().position(|(node, _)| *node == own_name) {
-            all.insert(*address, nodes[..rank].iter().filter_map(|(_, node)| node.address(Family::V4)).collect());
+            all.insert(
+                *address,
+                nodes[..rank].iter().filter_map(|(_, node)| node.address(Family::V4)).collect(),
+            );
         }
     }
     all

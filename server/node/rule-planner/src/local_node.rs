@@ -40,7 +40,11 @@ impl LocalNode {
 
     /// Where the agent serves DNS and relays the API.
     pub fn server_addresses(&self) -> Vec<IpAddr> {
-        if self.connects_pods { self.subnets.iter().copied().map(gateway).collect() } else { vec![self.address] }
+        if self.connects_pods {
+            self.subnets.iter().copied().map(gateway).collect()
+        } else {
+            vec![self.address]
+        }
     }
 }
 

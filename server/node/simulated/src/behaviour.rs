@@ -80,10 +80,11 @@ mod tests {
     #[test]
     fn annotations_override_the_flags() {
         let behaviour = Behaviour { ready_delay_ms: 20, ..Behaviour::default() };
-        let annotations: MapOf<String> = [("start-delay-ms", "5"), ("exit-code", "3"), ("ready-delay-ms", "soon")]
-            .map(|(k, v)| (format!("simulated.trireme.io/{k}"), v.to_owned()))
-            .into_iter()
-            .collect();
+        let annotations: MapOf<String> =
+            [("start-delay-ms", "5"), ("exit-code", "3"), ("ready-delay-ms", "soon")]
+                .map(|(k, v)| (format!("simulated.trireme.io/{k}"), v.to_owned()))
+                .into_iter()
+                .collect();
         let script = behaviour.script(&annotations);
         assert_eq!(script.start, Duration::from_millis(5));
         assert_eq!(script.ready, Duration::from_millis(20));

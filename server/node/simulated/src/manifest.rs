@@ -36,10 +36,15 @@ pub(crate) fn reduced(pod: &Pod) -> Pod {
         PodStatus::QOS_CLASS.untyped(),
     ];
     let (mut metadata, mut spec) = (only(pod.metadata(), &metadata), only(pod.spec(), &spec));
-    for (key, value) in pod.metadata().annotations().iter().filter(|(key, _)| key.starts_with(ANNOTATION_PREFIX)) {
+    for (key, value) in
+        pod.metadata().annotations().iter().filter(|(key, _)| key.starts_with(ANNOTATION_PREFIX))
+    {
         metadata.annotations_mut().insert(key, value);
     }
-    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS].into_iter().filter(|list| pod.spec().has(*list)) {
+    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS]
+        .into_iter()
+        .filter(|list| pod.spec().has(*list))
+    {
         spec.set(list, pod.spec().get(list).iter().map(reduced_container).collect::<Vec<_>>());
     }
     api_types::typed!(Pod { metadata, spec, status: only(pod.status(), &status) })
@@ -69,7 +74,9 @@ fn only<V: View, T>(view: &V, fields: &[Field<V, T>]) -> V {
 /// The N of a container whose whole command is `sh -c "exit N"`.
 pub(crate) fn exit_code(container: &Container) -> Option<i32> {
     let mut words = container.command().iter().chain(container.args());
-    let [Some("sh" | "/bin/sh"), Some("-c"), Some(script), None] = std::array::from_fn(|_| words.next()) else {
+    let [Some("sh" | "/bin/sh"), Some("-c"), Some(script), None] =
+        std::array::from_fn(|_| words.next())
+    else {
         return None;
     };
     script.trim().strip_prefix("exit ")?.parse().ok()

@@ -16,8 +16,16 @@ pub struct AgentMetrics {
 impl AgentMetrics {
     /// Adds them to a registry.
     pub fn register(&self, registry: &mut Registry) {
-        registry.register("trireme_agent_nodes", "Nodes of this process that are registered", self.registered.clone());
-        registry.register("trireme_agent_lease_renewals", "Renewals of nodes' leases", self.renewals.clone());
+        registry.register(
+            "trireme_agent_nodes",
+            "Nodes of this process that are registered",
+            self.registered.clone(),
+        );
+        registry.register(
+            "trireme_agent_lease_renewals",
+            "Renewals of nodes' leases",
+            self.renewals.clone(),
+        );
     }
 
     /// Counts a renewal of a lease.

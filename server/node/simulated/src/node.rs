@@ -27,7 +27,13 @@ const VOLUMES_FOLDER: &str = "/var/lib/trireme/volumes";
 const RELEASED: &str = "released.trireme.io/";
 
 /// Runs a node until the future is dropped.
-pub(crate) async fn run(name: String, number: u32, client: Client, behaviour: Behaviour, counts: Arc<AgentMetrics>) {
+pub(crate) async fn run(
+    name: String,
+    number: u32,
+    client: Client,
+    behaviour: Behaviour,
+    counts: Arc<AgentMetrics>,
+) {
     let machine = Machine {
         address: node_address(number).to_string(),
         cpu: behaviour.node_cpu.clone(),
@@ -70,7 +76,13 @@ async fn report(machine: &Machine, client: &Client) -> Result<Value, Error> {
 
 /// Renews the Lease, and reports a status anew that others have called unknown. `uid` follows the Node: the garbage collector
 /// deletes a Lease that an earlier Node owns.
-async fn heartbeat(machine: &Machine, number: u32, mut uid: String, client: &Client, counts: &AgentMetrics) {
+async fn heartbeat(
+    machine: &Machine,
+    number: u32,
+    mut uid: String,
+    client: &Client,
+    counts: &AgentMetrics,
+) {
     let period = Duration::from_micros(LEASE_RENEW_US.unsigned_abs());
     let mut tick = tokio::time::interval(period);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -87,7 +99,11 @@ async fn heartbeat(machine: &Machine, number: u32, mut uid: String, client: &Cli
                 tend_volumes(machine, &node, client).await;
                 if let Some(patch) = extended_resources(&node) {
                     // Repeated at the next heartbeat.
-                    drop(client.merge(&format!("/api/v1/nodes/{}/status", machine.name), patch.json()).await);
+                    drop(
+                        client
+                            .merge(&format!("/api/v1/nodes/{}/status", machine.name), patch.json())
+                            .await,
+                    );
                 }
             }
             Ok(_) => drop(report(machine, client).await),
@@ -106,7 +122,8 @@ async fn tend_volumes(machine: &Machine, node: &Node, client: &Client) {
     }
     let mut patch = typed!(Node { metadata: { annotations: { VOLUMES => VOLUMES_FOLDER } } });
     patch.metadata_mut().annotations_mut().extend(released.into_iter().map(|name| (name, Null)));
-    if let Err(error) = client.merge(&format!("/api/v1/nodes/{}", machine.name), patch.json()).await {
+    if let Err(error) = client.merge(&format!("/api/v1/nodes/{}", machine.name), patch.json()).await
+    {
         tracing::warn!(node = machine.name, %error, "cannot annotate the node");
     }
 }
@@ -123,7 +140,10 @@ fn extended_resources(node: &Node) -> Option<Node> {
 pub(crate) async fn renew(machine: &Machine, uid: &str, client: &Client) -> Result<Value, Error> {
     let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{LEASE_NAMESPACE}/leases");
     let lease = lease(&machine.name, uid, now_us());
-    match client.merge(&format!("{leases}/{}", machine.name), typed!(Lease { spec: lease.spec() }).json()).await {
+    match client
+        .merge(&format!("{leases}/{}", machine.name), typed!(Lease { spec: lease.spec() }).json())
+        .await
+    {
         Err(error) if error.code() == 404 => client.create(&leases, lease.json()).await,
         other => other,
     }
@@ -140,6 +160,9 @@ mod tests {
         let status = json!({"capacity": {"cpu": "2", "a.io/new": "1"}, "allocatable": {"cpu": "1", "a.io/gone": "1"}});
         let patch = extended_resources(Node::of(&json!({"status": status}))).unwrap().into_json();
         assert_eq!(patch["status"]["allocatable"], json!({"a.io/new": "1", "a.io/gone": null}));
-        assert_eq!(extended_resources(Node::of(&json!({"status": {"capacity": {"cpu": "2"}}}))), None);
+        assert_eq!(
+            extended_resources(Node::of(&json!({"status": {"capacity": {"cpu": "2"}}}))),
+            None
+        );
     }
 }

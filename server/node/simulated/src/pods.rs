@@ -55,12 +55,16 @@ pub(crate) async fn run(
         writes: Semaphore::new(WRITES_MAX),
         addresses: Mutex::new([false; 256]),
     });
-    let mut changes = Reflector::new(client, format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", machine.name));
+    let mut changes = Reflector::new(
+        client,
+        format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", machine.name),
+    );
     let mut tasks = Tasks::new();
     loop {
         match changes.next().await {
             Change::Replaced(all) => {
-                let present: HashSet<_> = all.iter().map(|pod| Pod::of(pod).metadata().uid()).collect();
+                let present: HashSet<_> =
+                    all.iter().map(|pod| Pod::of(pod).metadata().uid()).collect();
                 tasks.retain(|uid, _| present.contains(uid.as_str()));
                 let pods = all.iter().map(Pod::of).filter(|pod| !left_alone(pod));
                 pods.for_each(|pod| dispatch(&node, &mut tasks, pod));
@@ -91,14 +95,18 @@ fn dispatch(node: &Arc<Node>, tasks: &mut Tasks, pod: &Pod) {
 async fn supervise_pod(node: Arc<Node>, mut updates: watch::Receiver<Pod>, mut found: PodStatus) {
     let (slot, mut backoff) = (node.take_address(), Backoff::default());
     let is_deleted = |pod: &Pod| pod.metadata().deletion_timestamp().is_present();
-    while let Err(panic) = contain_future(Part::Pod, Box::pin(run_pod(&node, slot, &mut updates, &mut found))).await {
+    while let Err(panic) =
+        contain_future(Part::Pod, Box::pin(run_pod(&node, slot, &mut updates, &mut found))).await
+    {
         let pod = updates.borrow().clone();
         Box::pin(node.warn(&pod, &panic)).await;
         if is_deleted(&pod) && Box::pin(node.remove(&pod)).await.is_ok() {
             break;
         }
         let is_newly_deleted = |newer: &Pod| is_deleted(newer) && !is_deleted(&pod);
-        if let Ok(Err(_)) = tokio::time::timeout(backoff.next_pause(), updates.wait_for(is_newly_deleted)).await {
+        if let Ok(Err(_)) =
+            tokio::time::timeout(backoff.next_pause(), updates.wait_for(is_newly_deleted)).await
+        {
             break;
         }
     }
@@ -106,7 +114,12 @@ async fn supervise_pod(node: Arc<Node>, mut updates: watch::Receiver<Pod>, mut f
 }
 
 /// Runs a pod until the API has deleted it. `found` is the status with which the node first saw it, and is used up.
-async fn run_pod(node: &Node, slot: Option<u8>, updates: &mut watch::Receiver<Pod>, found: &mut PodStatus) {
+async fn run_pod(
+    node: &Node,
+    slot: Option<u8>,
+    updates: &mut watch::Receiver<Pod>,
+    found: &mut PodStatus,
+) {
     let now = || Now { instant: Instant::now(), us: now_us() };
     let pod = updates.borrow_and_update().clone();
     let script = node.behaviour.script(pod.metadata().annotations());
@@ -114,7 +127,8 @@ async fn run_pod(node: &Node, slot: Option<u8>, updates: &mut watch::Receiver<Po
         Some(true) => node.machine.address.clone(),
         _ => pod_address(node.number, slot.unwrap_or(0)).to_string(),
     };
-    let mut worker = Worker { node, runtime: Runtime::new(pod, script, ip), written: None, is_removed: false };
+    let mut worker =
+        Worker { node, runtime: Runtime::new(pod, script, ip), written: None, is_removed: false };
     worker.runtime.adopt(&std::mem::take(found), now());
     loop {
         let mut again_at = worker.runtime.advance(now());
@@ -171,11 +185,13 @@ impl Worker<'_> {
         }
         let status = self.runtime.status(&self.node.machine.address, now_us());
         // A controller calls the pods of a silent node not ready.
-        let is_overwritten = stored.conditions().status_of("Ready") != status.conditions().status_of("Ready");
+        let is_overwritten =
+            stored.conditions().status_of("Ready") != status.conditions().status_of("Ready");
         if self.written.as_ref() == Some(&status) && !is_overwritten {
             return Ok(());
         }
-        let path = format!("/api/v1/namespaces/{}/pods/{}/status", metadata.namespace(), metadata.name());
+        let path =
+            format!("/api/v1/namespaces/{}/pods/{}/status", metadata.namespace(), metadata.name());
         let mut patch = typed!(Pod { metadata: { uid: metadata.uid() }, status });
         patch.status_mut().set_conditions(report::merge_conditions(stored, &status));
         let _permit = self.node.writes.acquire().await;
@@ -207,14 +223,19 @@ impl Node {
 
     /// Records the event about a panic. Later ones of the pod have the same name, and are refused.
     async fn warn(&self, pod: &Pod, panic: &Panic) {
-        let (namespace, uid, now) = (pod.metadata().namespace(), pod.metadata().uid(), Time::at(now_us()));
+        let (namespace, uid, now) =
+            (pod.metadata().namespace(), pod.metadata().uid(), Time::at(now_us()));
         let event = typed!(Event {
             metadata: { name: format!("{uid}.panic") },
             involved_object: { api_version: "v1", kind: "Pod", namespace, name: pod.metadata().name(), uid },
             type: "Warning", reason: EVENT_REASON, message: format!("The node has set the pod aside and will retry: {panic}"),
             source: { component: "kubelet", host: self.machine.name }, count: 1, first_timestamp: now, last_timestamp: now,
         });
-        drop(self.client.create(&format!("/api/v1/namespaces/{namespace}/events"), event.json()).await);
+        drop(
+            self.client
+                .create(&format!("/api/v1/namespaces/{namespace}/events"), event.json())
+                .await,
+        );
     }
 
     /// A free slot among the node's addresses; `None` when all are taken.

@@ -41,7 +41,8 @@ pub fn stand_in(
     };
     let is_untouched = move |pod: &Pod| {
         let metadata = pod.metadata();
-        inherited.get(metadata.uid()) == Some(&metadata.generation()) && !metadata.deletion_timestamp().is_present()
+        inherited.get(metadata.uid()) == Some(&metadata.generation())
+            && !metadata.deletion_timestamp().is_present()
     };
     Box::pin(async move {
         let heartbeat = async {

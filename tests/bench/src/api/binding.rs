@@ -107,23 +107,35 @@ async fn deploy(client: &Client, pods: usize, until_running: bool) -> Result<Tim
                 },
             },
         });
-        client.post("/apis/apps/v1/namespaces/default/deployments", &deployment).await?.success()?;
+        client
+            .post("/apis/apps/v1/namespaces/default/deployments", &deployment)
+            .await?
+            .success()?;
     }
-    let path = "/api/v1/namespaces/default/pods?watch=true&resourceVersion=0&labelSelector=timed%3Dyes";
+    let path =
+        "/api/v1/namespaces/default/pods?watch=true&resourceVersion=0&labelSelector=timed%3Dyes";
     let mut events = client.watch(path).await?;
     let (mut bound, mut running) = (BTreeSet::new(), BTreeSet::new());
     let mut bound_s = 0.0;
-    while bound.len() < each * DEPLOYMENTS || (until_running && running.len() < each * DEPLOYMENTS) {
-        let line = tokio::time::timeout(EVENT_LIMIT, events.next_line()).await.with_context(|| {
-            format!("no event for too long: {} pods are bound, {} running", bound.len(), running.len())
-        })??;
+    while bound.len() < each * DEPLOYMENTS || (until_running && running.len() < each * DEPLOYMENTS)
+    {
+        let line =
+            tokio::time::timeout(EVENT_LIMIT, events.next_line()).await.with_context(|| {
+                format!(
+                    "no event for too long: {} pods are bound, {} running",
+                    bound.len(),
+                    running.len()
+                )
+            })??;
         // A server may end a watch that has fallen behind: the client lists and watches again.
         let Some(line) = line.filter(|line| !line.starts_with(br#"{"type":"ERROR""#)) else {
             events = client.watch(path).await?;
             continue;
         };
         let event: Event<'_> = serde_json::from_slice(&line)?;
-        if !event.object.spec.node_name.is_empty() && bound.insert(event.object.metadata.name.to_owned()) {
+        if !event.object.spec.node_name.is_empty()
+            && bound.insert(event.object.metadata.name.to_owned())
+        {
             bound_s = begun.elapsed().as_secs_f64();
         }
         if event.object.status.phase == "Running" {

@@ -18,14 +18,22 @@ pub(super) async fn define(client: &Client) -> Result<()> {
 }
 
 /// Creates many definitions. Measures until discovery lists them all, and the first OpenAPI documents after that.
-pub(super) async fn define_many(clients: &[Client], servers: &[i32], count: usize) -> Result<Value> {
+pub(super) async fn define_many(
+    clients: &[Client],
+    servers: &[i32],
+    count: usize,
+) -> Result<Value> {
     let (begun, groups) = (Instant::now(), count.div_ceil(10));
     let mut measured = load(clients, servers, 10, groups * 10, |client, number| async move {
-        define_kind(&client, &format!("g{}.example", number / 10), &format!("Kind{}", number % 10)).await
+        define_kind(&client, &format!("g{}.example", number / 10), &format!("Kind{}", number % 10))
+            .await
     })
     .await?;
     for group in 0..groups {
-        wait_for(&clients[0], &format!("/apis/g{group}.example/v1"), |list| list["resources"][9].is_object()).await?;
+        wait_for(&clients[0], &format!("/apis/g{group}.example/v1"), |list| {
+            list["resources"][9].is_object()
+        })
+        .await?;
     }
     measured["served_s"] = begun.elapsed().as_secs_f64().into();
     for (name, path) in [("apis_ms", "/apis"), ("v3_ms", "/openapi/v3"), ("v2_ms", "/openapi/v2")] {
@@ -50,7 +58,8 @@ async fn define_kind(client: &Client, group: &str, kind: &str) -> Result<()> {
 fn schema_of(example: &Value) -> Value {
     match example {
         Value::Object(fields) => {
-            let properties: Map<_, _> = fields.iter().map(|(name, value)| (name.clone(), schema_of(value))).collect();
+            let properties: Map<_, _> =
+                fields.iter().map(|(name, value)| (name.clone(), schema_of(value))).collect();
             json!({"type": "object", "properties": properties})
         }
         Value::Array(items) => json!({"type": "array", "items": schema_of(&items[0])}),

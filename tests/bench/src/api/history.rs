@@ -49,7 +49,8 @@ fn maps(namespace: usize) -> String {
 }
 
 fn config_map(object: usize, version: usize) -> Value {
-    let settings: Vec<String> = (0..24).map(|line| format!("setting-{line} = {}", (object + line) * 7919)).collect();
+    let settings: Vec<String> =
+        (0..24).map(|line| format!("setting-{line} = {}", (object + line) * 7919)).collect();
     json!({"metadata": {"name": format!("c{object}")}, "data": {"settings": settings.join("\n"), "version": version.to_string()}})
 }
 
@@ -65,7 +66,10 @@ impl Bench {
             wait_for(&client, HISTORY, |_| true).await?;
         }
         for namespace in 0..namespaces {
-            client.post("/api/v1/namespaces", &json!({"metadata": {"name": format!("n{namespace}")}})).await?.ok()?;
+            client
+                .post("/api/v1/namespaces", &json!({"metadata": {"name": format!("n{namespace}")}}))
+                .await?
+                .ok()?;
         }
         Ok(Self { cluster, client, pid, namespaces })
     }
@@ -80,7 +84,15 @@ impl Bench {
             if version < namespaces * OBJECTS {
                 return client.post(&path, &body).await?.ok();
             }
-            client.send(Method::PUT, &format!("{path}/c{object}"), "application/json", body.to_string()).await?.ok()
+            client
+                .send(
+                    Method::PUT,
+                    &format!("{path}/c{object}"),
+                    "application/json",
+                    body.to_string(),
+                )
+                .await?
+                .ok()
         };
         load(std::slice::from_ref(&self.client), &[self.pid], WORKERS, count, request).await
     }
@@ -118,7 +130,8 @@ impl Bench {
 
     /// The times of reads of the past, and the memory after them.
     async fn read(&self, versions: usize, past: jiff::Timestamp) -> Result<Value> {
-        let object = |namespace| format!("{HISTORY}?resource=configmaps&namespace=n{namespace}&name=c7");
+        let object =
+            |namespace| format!("{HISTORY}?resource=configmaps&namespace=n{namespace}&name=c7");
         Ok(json!({
             "versions": versions, "versions_of_an_object": versions / (self.namespaces * OBJECTS),
             "object_history": self.time(object).await?,
@@ -137,7 +150,11 @@ impl Bench {
 /// The size of the tables under a directory.
 fn table_bytes(path: &Path) -> Result<u64> {
     if !path.is_dir() {
-        return Ok(if path.extension().is_some_and(|end| end == "sst") { path.metadata()?.len() } else { 0 });
+        return Ok(if path.extension().is_some_and(|end| end == "sst") {
+            path.metadata()?.len()
+        } else {
+            0
+        });
     }
     std::fs::read_dir(path)?.map(|entry| table_bytes(&entry?.path())).sum()
 }
@@ -158,12 +175,17 @@ async fn compare(pair: &[Bench; 2], first: usize, count: usize) -> Result<Value>
 }
 
 async fn writes(args: &Args) -> Result<Value> {
-    let pair = [Bench::start("0s", args.namespaces).await?, Bench::start("7d", args.namespaces).await?];
+    let pair =
+        [Bench::start("0s", args.namespaces).await?, Bench::start("7d", args.namespaces).await?];
     let objects = args.namespaces * OBJECTS;
-    let (create, update) = (compare(&pair, 0, objects).await?, compare(&pair, objects, args.writes).await?);
+    let (create, update) =
+        (compare(&pair, 0, objects).await?, compare(&pair, objects, args.writes).await?);
     let object_bytes = pair[1].client.get(&format!("{}/c7", maps(0))).await?.body.len();
-    let each = table_bytes(&pair[1].stop()?)?.saturating_sub(table_bytes(&pair[0].stop()?)?) / args.writes as u64;
-    Ok(json!({"create": create, "update": update, "object_bytes": object_bytes, "disk_bytes_per_version": each}))
+    let each = table_bytes(&pair[1].stop()?)?.saturating_sub(table_bytes(&pair[0].stop()?)?)
+        / args.writes as u64;
+    Ok(
+        json!({"create": create, "update": update, "object_bytes": object_bytes, "disk_bytes_per_version": each}),
+    )
 }
 
 /// Measures, and prints the results.
@@ -172,7 +194,10 @@ async fn writes(args: &Args) -> Result<Value> {
 /// When a request fails.
 pub async fn run(args: Args) -> Result<()> {
     let (objects, tenth) = (args.namespaces * OBJECTS, args.versions / 10);
-    ensure!(objects > 0 && (args.versions == 0 || tenth >= 2 * objects), "--versions must be twenty for each object");
+    ensure!(
+        objects > 0 && (args.versions == 0 || tenth >= 2 * objects),
+        "--versions must be twenty for each object"
+    );
     if args.writes > 0 {
         println!("{}", writes(&args).await?);
     }

@@ -7,7 +7,10 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use raft_log::StateStore;
-use raft_state::{Action, Attribution, Author, Command, CommandId, Expect, ObjectCommand, Payload, SequencedCommand};
+use raft_state::{
+    Action, Attribution, Author, Command, CommandId, Expect, ObjectCommand, Payload,
+    SequencedCommand,
+};
 use serde_json::Value;
 use tests_solo::TestKeyring;
 
@@ -32,14 +35,25 @@ impl Template {
         object["metadata"].as_object_mut()?.remove("resourceVersion");
         let (json, metadata) = (object.to_string(), r#""metadata":{"#);
         let splice_at = u32::try_from(json.find(metadata)? + metadata.len()).ok()?;
-        Some(Self { key: Bytes::copy_from_slice(key), splice_at, number_at: json.find(PLACEHOLDER)?, json })
+        Some(Self {
+            key: Bytes::copy_from_slice(key),
+            splice_at,
+            number_at: json.find(PLACEHOLDER)?,
+            json,
+        })
     }
 
     fn update(&self, number: usize, time_ms: i64) -> Command {
-        let (head, tail) = (&self.json[..self.number_at], &self.json[self.number_at + PLACEHOLDER.len()..]);
+        let (head, tail) =
+            (&self.json[..self.number_at], &self.json[self.number_at + PLACEHOLDER.len()..]);
         let json = [head, &number.to_string(), tail].concat().into();
         let action = Action::Put(Payload::Object { json, splice_at: self.splice_at });
-        let write = Command::Object(ObjectCommand { key: self.key.clone(), epoch: None, expect: Expect::Any, action });
+        let write = Command::Object(ObjectCommand {
+            key: self.key.clone(),
+            epoch: None,
+            expect: Expect::Any,
+            action,
+        });
         let authors = vec![Author { user: "admin".to_owned(), client: "bench".to_owned() }];
         Command::Attributed(Attribution { time_ms, authors, is_heartbeat: false }, Box::new(write))
     }
@@ -47,10 +61,12 @@ impl Template {
 
 /// Updates the benchmark's ConfigMaps in turn, so often in all, and compacts the state. The cluster must have no Secrets.
 pub(super) fn fill(folder: &Path, count: usize) -> Result<()> {
-    let (store, mut state, applied) = StateStore::open(folder, Arc::new(TestKeyring)).context("opening the state")?;
+    let (store, mut state, applied) =
+        StateStore::open(folder, Arc::new(TestKeyring)).context("opening the state")?;
     let live = state.snapshot();
     let maps = live.range(b"/registry/core/configmaps/", None);
-    let objects: Vec<Template> = maps.filter_map(|entry| Template::of(&entry.key, &entry.value())).collect();
+    let objects: Vec<Template> =
+        maps.filter_map(|entry| Template::of(&entry.key, &entry.value())).collect();
     let boot = rand::random();
     let sequenced = |number: usize, command| {
         let low_water = number as u64;
@@ -58,7 +74,9 @@ pub(super) fn fill(folder: &Path, count: usize) -> Result<()> {
     };
     for first in (0..count).step_by(BATCH) {
         let (end, time_ms) = (count.min(first + BATCH), jiff::Timestamp::now().as_millisecond());
-        let update = |number: usize| sequenced(number, objects[number % objects.len()].update(number, time_ms));
+        let update = |number: usize| {
+            sequenced(number, objects[number % objects.len()].update(number, time_ms))
+        };
         let mut delta = state.apply(&(first..end).map(update).collect::<Vec<_>>()).delta;
         if end + objects.len() <= count {
             // The compaction would delete them.
@@ -67,6 +85,7 @@ pub(super) fn fill(folder: &Path, count: usize) -> Result<()> {
         store.write(&delta, &applied)?;
     }
     let revision = state.snapshot().revision();
-    store.write(&state.apply(&[sequenced(count, Command::Compact { revision })]).delta, &applied)?;
+    store
+        .write(&state.apply(&[sequenced(count, Command::Compact { revision })]).delta, &applied)?;
     Ok(store.flush()?)
 }

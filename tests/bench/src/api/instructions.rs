@@ -52,8 +52,12 @@ pub async fn run(args: Args) -> Result<()> {
     if tests_skip::lacks(&["valgrind"]) {
         return Ok(());
     }
-    let toolchain = format!("{} {}", output("rustc", &["--version"]).await?.trim(), std::env::consts::ARCH);
-    let stages = inclusive_costs(&profile().await?).into_iter().map(|(name, all)| (name, all / CREATES)).collect();
+    let toolchain =
+        format!("{} {}", output("rustc", &["--version"]).await?.trim(), std::env::consts::ARCH);
+    let stages = inclusive_costs(&profile().await?)
+        .into_iter()
+        .map(|(name, all)| (name, all / CREATES))
+        .collect();
     let counted = Counts { toolchain, stages };
     if args.record {
         std::fs::write(RECORDED, serde_json::to_string_pretty(&counted)? + "\n")?;
@@ -62,15 +66,24 @@ pub async fn run(args: Args) -> Result<()> {
     println!("{:<16}{:>14}{:>10}", "stage", "instructions", "recorded");
     let mut dearer = Vec::new();
     for (stage, before) in &recorded.stages {
-        let now = counted.stages.get(stage).with_context(|| format!("the profile has no stage {stage}"))?;
+        let now = counted
+            .stages
+            .get(stage)
+            .with_context(|| format!("the profile has no stage {stage}"))?;
         println!("{stage:<16}{now:>14}{before:>10}");
         dearer.extend((now * 10 >= before * 11).then_some(stage));
     }
     if recorded.toolchain != counted.toolchain {
-        tests_skip::skip(format_args!("no comparison: the counts were recorded with {}", recorded.toolchain));
+        tests_skip::skip(format_args!(
+            "no comparison: the counts were recorded with {}",
+            recorded.toolchain
+        ));
         return Ok(());
     }
-    ensure!(dearer.is_empty(), "a tenth dearer: {dearer:?}. If that is meant: ./x bench instructions --record");
+    ensure!(
+        dearer.is_empty(),
+        "a tenth dearer: {dearer:?}. If that is meant: ./x bench instructions --record"
+    );
     Ok(())
 }
 
@@ -78,7 +91,12 @@ pub async fn run(args: Args) -> Result<()> {
 async fn profile() -> Result<String> {
     let (folder, ports) = (tempfile::tempdir()?, Ports::claim());
     let mut master = Command::new("valgrind")
-        .args(["--tool=callgrind", "--instr-atstart=no", "--compress-strings=no", "--callgrind-out-file=profile"])
+        .args([
+            "--tool=callgrind",
+            "--instr-atstart=no",
+            "--compress-strings=no",
+            "--callgrind-out-file=profile",
+        ])
         .args(["--quiet", "--fair-sched=yes", "--read-inline-info=no"])
         .arg(cluster::binary())
         .args(["dev", "--dir=.", "--nodes=0"])
@@ -93,7 +111,9 @@ async fn profile() -> Result<String> {
     let client = loop {
         match connect(folder.path(), ports.base()).await {
             Ok(client) => break client,
-            Err(error) if begun.elapsed() > START_LIMIT || master.try_wait()?.is_some() => return Err(error),
+            Err(error) if begun.elapsed() > START_LIMIT || master.try_wait()?.is_some() => {
+                return Err(error);
+            }
             Err(_) => tokio::time::sleep(Duration::from_millis(200)).await,
         }
     };
@@ -113,11 +133,19 @@ async fn profile() -> Result<String> {
 
 /// A client of the master, once its controllers have made what every namespace has.
 async fn connect(folder: &Path, port: u16) -> Result<Client> {
-    let credentials = Credentials::read(&folder.join("ca.crt"), &folder.join("admin.crt"), &folder.join("admin.key"))?;
-    let client = Client::connect(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), &credentials).await?;
+    let credentials = Credentials::read(
+        &folder.join("ca.crt"),
+        &folder.join("admin.crt"),
+        &folder.join("admin.key"),
+    )?;
+    let client =
+        Client::connect(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), &credentials).await?;
     client.get("/readyz").await?.ok()?;
     for namespace in ["default", "kube-system"] {
-        client.get(&format!("/api/v1/namespaces/{namespace}/serviceaccounts/default")).await?.ok()?;
+        client
+            .get(&format!("/api/v1/namespaces/{namespace}/serviceaccounts/default"))
+            .await?
+            .ok()?;
     }
     Ok(client)
 }

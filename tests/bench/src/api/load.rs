@@ -62,14 +62,22 @@ pub(crate) const STALL_LIMIT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits until an object meets a condition.
-pub(crate) async fn wait_for(client: &Client, path: &str, condition: impl Fn(&Value) -> bool) -> Result<()> {
+pub(crate) async fn wait_for(
+    client: &Client,
+    path: &str,
+    condition: impl Fn(&Value) -> bool,
+) -> Result<()> {
     let start = Instant::now();
     loop {
         let reply = client.get(path).await?;
         if reply.status.is_success() && condition(&reply.json()?) {
             return Ok(());
         }
-        ensure!(start.elapsed() < STALL_LIMIT, "{path} stays {}", String::from_utf8_lossy(&reply.body));
+        ensure!(
+            start.elapsed() < STALL_LIMIT,
+            "{path} stays {}",
+            String::from_utf8_lossy(&reply.body)
+        );
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -66,22 +66,31 @@ impl MeasuredApi<'_> {
         measured["tenant"] = self.as_tenant().await.context("tenant")?;
         self.print("tenant", &measured["tenant"]);
         if args.watchers > 0 {
-            let watched =
-                watches::measure(&self.clients, &self.pids(), args.watchers, args.workers, args.watched).await?;
+            let watched = watches::measure(
+                &self.clients,
+                &self.pids(),
+                args.watchers,
+                args.workers,
+                args.watched,
+            )
+            .await?;
             self.print("watch", &watched);
             measured["watch"] = watched;
         }
         if args.deployed > 0 {
-            let bound = binding::on_bare_nodes(&self.clients[0], &self.pids(), args.deployed).await?;
+            let bound =
+                binding::on_bare_nodes(&self.clients[0], &self.pids(), args.deployed).await?;
             self.print("Deployment to bound", &bound);
             measured["bound"] = bound;
         }
         custom::define(&self.clients[0]).await?;
         self.wait_until_served(custom::OBJECTS).await?;
-        measured["create_custom"] = self.creates(custom::OBJECTS, custom::TYPE, args.pods.div_ceil(2)).await?;
+        measured["create_custom"] =
+            self.creates(custom::OBJECTS, custom::TYPE, args.pods.div_ceil(2)).await?;
         self.print("create custom objects", &measured["create_custom"]);
         if args.definitions > 0 {
-            measured["definitions"] = custom::define_many(&self.clients, &self.pids(), args.definitions).await?;
+            measured["definitions"] =
+                custom::define_many(&self.clients, &self.pids(), args.definitions).await?;
             measured["definitions"]["mb"] = self.memory()?["largest"].take();
         }
         Ok(measured)
@@ -112,12 +121,20 @@ impl MeasuredApi<'_> {
     }
 
     async fn wait_until_served(&self, path: &str) -> Result<()> {
-        let served = tokio::time::timeout(Duration::from_secs(30), wait_for(&self.clients[0], path, |_| true));
+        let served = tokio::time::timeout(
+            Duration::from_secs(30),
+            wait_for(&self.clients[0], path, |_| true),
+        );
         served.await.with_context(|| format!("no {path} after 30 s"))?
     }
 
     /// Creates objects that no scheduler binds, so that only the API has work to do.
-    async fn creates(&self, path: &'static str, type_fields: &'static str, count: usize) -> Result<Value> {
+    async fn creates(
+        &self,
+        path: &'static str,
+        type_fields: &'static str,
+        count: usize,
+    ) -> Result<Value> {
         let spec = pod_spec("nobody").to_string();
         load(&self.clients, &self.pids(), self.args.workers, count, move |client, number| {
             let body = object(type_fields, &format!("pod-{number}"), number % 100, &spec);
@@ -127,9 +144,15 @@ impl MeasuredApi<'_> {
     }
 
     async fn gets(&self, path: &'static str, pods: usize, count: usize) -> Result<Value> {
-        load(&self.clients, &self.pids(), self.args.workers, count, move |client, number| async move {
-            client.get(&format!("{path}/pod-{}", number % pods)).await?.ok()
-        })
+        load(
+            &self.clients,
+            &self.pids(),
+            self.args.workers,
+            count,
+            move |client, number| async move {
+                client.get(&format!("{path}/pod-{}", number % pods)).await?.ok()
+            },
+        )
         .await
     }
 
@@ -166,7 +189,9 @@ impl MeasuredApi<'_> {
         tokio::time::sleep(time).await;
         let used = usage::scheduled(&self.pids())?.since(before);
         let per_second = used.switches / self.args.idle_seconds;
-        Ok(json!({"cpu_percent": used.cpu.div_duration_f64(time) * 100.0, "switches_per_second": per_second}))
+        Ok(
+            json!({"cpu_percent": used.cpu.div_duration_f64(time) * 100.0, "switches_per_second": per_second}),
+        )
     }
 
     /// Resident memory in MB: of each process, of the largest that answers the API, and of all together.

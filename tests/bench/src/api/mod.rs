@@ -31,7 +31,11 @@ pub use args::Args;
 /// # Errors
 /// When a server does not start or answers with an error.
 pub async fn run(args: Args) -> Result<()> {
-    let ours = if args.peer_alone { Value::Null } else { trireme(&tests_e2e::cluster::binary(), &args).await? };
+    let ours = if args.peer_alone {
+        Value::Null
+    } else {
+        trireme(&tests_e2e::cluster::binary(), &args).await?
+    };
     let release = match &args.release {
         Some(binary) => trireme(binary, &args).await?,
         None => Value::Null,
@@ -45,7 +49,10 @@ pub async fn run(args: Args) -> Result<()> {
         }
     };
     table::print(&ours, &release, &theirs);
-    println!("{}", json!({"benchmark": "api", "trireme": ours, "release": release, "kubernetes": theirs}));
+    println!(
+        "{}",
+        json!({"benchmark": "api", "trireme": ours, "release": release, "kubernetes": theirs})
+    );
     Ok(())
 }
 
@@ -70,7 +77,10 @@ async fn measure(cluster: &Cluster, args: &Args, ready_s: f64) -> Result<Value> 
         clients.push(cluster.client(index % 3).await?);
     }
     let servers = ["m1", "m2", "m3"];
-    let servers = servers.iter().map(|name| Ok(((*name).to_owned(), cluster.pid(name)?))).collect::<Result<_>>()?;
+    let servers = servers
+        .iter()
+        .map(|name| Ok(((*name).to_owned(), cluster.pid(name)?)))
+        .collect::<Result<_>>()?;
     MeasuredApi { name: "trireme", clients, servers, ready_s, args }.measure().await
 }
 
@@ -83,5 +93,7 @@ async fn kubernetes(args: &Args, bin: &Path) -> Result<Value> {
     for _ in 0..args.connections {
         clients.push(peer.client().await?);
     }
-    MeasuredApi { name: "kubernetes", clients, servers: peer.servers(), ready_s, args }.measure().await
+    MeasuredApi { name: "kubernetes", clients, servers: peer.servers(), ready_s, args }
+        .measure()
+        .await
 }

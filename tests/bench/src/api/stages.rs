@@ -30,7 +30,9 @@ impl Stages {
         for master in masters {
             let page = master.get("/metrics").await?.body;
             let lines = str::from_utf8(&page)?.lines();
-            for (name, seconds) in lines.filter_map(|line| line.strip_prefix(METRIC)?.split_once("\"} ")) {
+            for (name, seconds) in
+                lines.filter_map(|line| line.strip_prefix(METRIC)?.split_once("\"} "))
+            {
                 match stages.iter_mut().find(|(known, _)| known == name) {
                     Some((_, sum)) => *sum += seconds.parse::<f64>()?,
                     None => stages.push((name.to_owned(), seconds.parse()?)),
@@ -50,6 +52,10 @@ impl Stages {
     /// Microseconds of each stage for one of the creates since an earlier reading.
     pub(super) fn since(self, earlier: &Self, creates: usize) -> Map<String, Value> {
         let each = |seconds: f64| (seconds * 1e7 / creates as f64).round() / 10.0;
-        self.0.into_iter().zip(&earlier.0).map(|((name, now), (_, then))| (name, each(now - then).into())).collect()
+        self.0
+            .into_iter()
+            .zip(&earlier.0)
+            .map(|((name, now), (_, then))| (name, each(now - then).into()))
+            .collect()
     }
 }

@@ -64,12 +64,18 @@ const ROWS: &[Row] = &[
 /// Prints the table.
 pub(super) fn print(ours: &Value, release: &Value, theirs: &Value) {
     println!();
-    println!("{:<42}{:>12}{:>12}{:>16}{:>9}  target", "", "Trireme", "release", "kube-apiserver", "ratio");
+    println!(
+        "{:<42}{:>12}{:>12}{:>16}{:>9}  target",
+        "", "Trireme", "release", "kube-apiserver", "ratio"
+    );
     for Row { label, pointer, target } in ROWS {
         let read = |side: &Value| side.pointer(pointer).and_then(Value::as_f64);
         let (ours, theirs) = (read(ours), read(theirs));
         let shown = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), figure);
-        let ratio = ours.zip(theirs).filter(|(_, theirs)| *theirs > 0.0).map(|(ours, theirs)| ours / theirs);
+        let ratio = ours
+            .zip(theirs)
+            .filter(|(_, theirs)| *theirs > 0.0)
+            .map(|(ours, theirs)| ours / theirs);
         println!(
             "{label:<42}{:>12}{:>12}{:>16}{:>9}  {}",
             shown(ours),
@@ -89,7 +95,11 @@ pub(super) fn print(ours: &Value, release: &Value, theirs: &Value) {
 }
 
 fn figure(value: f64) -> String {
-    if value.abs() < 100.0 && value.fract() != 0.0 { format!("{value:.2}") } else { format!("{value:.0}") }
+    if value.abs() < 100.0 && value.fract() != 0.0 {
+        format!("{value:.2}")
+    } else {
+        format!("{value:.0}")
+    }
 }
 
 fn compare(target: f64, ratio: Option<f64>) -> String {

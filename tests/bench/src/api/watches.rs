@@ -25,7 +25,10 @@ pub(super) async fn measure(
     writes: usize,
 ) -> Result<Value> {
     let list = clients[0].get(&format!("{CONFIG_MAPS}?limit=1")).await?.success()?;
-    let revision = list["metadata"]["resourceVersion"].as_str().context("a list without a revision")?.to_owned();
+    let revision = list["metadata"]["resourceVersion"]
+        .as_str()
+        .context("a list without a revision")?
+        .to_owned();
     let mut watching = Vec::new();
     for number in 0..watchers {
         let path = format!("{CONFIG_MAPS}?watch=true&resourceVersion={revision}");

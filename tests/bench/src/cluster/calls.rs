@@ -19,7 +19,9 @@ pub struct Latencies {
 impl Latencies {
     pub fn percentile_ms(&mut self, percent: usize) -> f64 {
         self.all.sort_unstable();
-        self.all.get(self.all.len() * percent / 100).map_or(0.0, |latency| latency.as_secs_f64() * 1e3)
+        self.all
+            .get(self.all.len() * percent / 100)
+            .map_or(0.0, |latency| latency.as_secs_f64() * 1e3)
     }
 }
 
@@ -30,7 +32,8 @@ pub struct Calls(Arc<Mutex<Latencies>>);
 impl Calls {
     /// Records a call, and returns whether it was served. "Not found" is an answer.
     pub fn record(&self, since: Instant, reply: &Result<Reply>) -> bool {
-        let is_served = reply.as_ref().is_ok_and(|reply| reply.status.is_success() || reply.status == 404);
+        let is_served =
+            reply.as_ref().is_ok_and(|reply| reply.status.is_success() || reply.status == 404);
         let mut latencies = self.0.lock();
         latencies.all.push(since.elapsed());
         latencies.failed += usize::from(!is_served);

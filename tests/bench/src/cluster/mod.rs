@@ -30,7 +30,9 @@ impl ControlPlane {
         for number in 0..CONNECTIONS {
             clients.push(cluster.client(number % cluster.masters()).await?);
         }
-        let pids = (1..=cluster.masters()).map(|number| cluster.pid(&format!("m{number}"))).collect::<Result<_>>()?;
+        let pids = (1..=cluster.masters())
+            .map(|number| cluster.pid(&format!("m{number}")))
+            .collect::<Result<_>>()?;
         Ok(Self { clients, pids })
     }
 
@@ -50,8 +52,11 @@ impl ControlPlane {
 
     /// Resident megabytes of the largest process, and of all.
     fn megabytes(&self) -> Result<(u64, u64)> {
-        let each: Vec<u64> =
-            self.pids.iter().map(|pid| Ok(usage::of(&[*pid])?.memory_bytes >> 20)).collect::<Result<_>>()?;
+        let each: Vec<u64> = self
+            .pids
+            .iter()
+            .map(|pid| Ok(usage::of(&[*pid])?.memory_bytes >> 20))
+            .collect::<Result<_>>()?;
         Ok((each.iter().copied().max().unwrap_or(0), each.iter().sum()))
     }
 }

@@ -16,7 +16,12 @@ pub const ZONE: &str = "topology.kubernetes.io/zone";
 const ZONES: usize = 10;
 
 /// Registers nodes. They renew their leases once a period, until the tasks are dropped.
-pub async fn start(plane: &ControlPlane, count: usize, period: Duration, calls: &Calls) -> Result<JoinSet<()>> {
+pub async fn start(
+    plane: &ControlPlane,
+    count: usize,
+    period: Duration,
+    calls: &Calls,
+) -> Result<JoinSet<()>> {
     plane
         .create(
             LEASES,
@@ -36,7 +41,8 @@ pub fn name(number: usize) -> String {
 
 fn node(number: usize) -> Value {
     let resources = json!({"cpu": "32", "memory": "128Gi", "pods": "110"});
-    let labels = json!({"kubernetes.io/hostname": name(number), ZONE: format!("zone-{}", number % ZONES)});
+    let labels =
+        json!({"kubernetes.io/hostname": name(number), ZONE: format!("zone-{}", number % ZONES)});
     let ready = json!({"type": "Ready", "status": "True", "reason": "KubeletReady"});
     json!({
         "metadata": {"name": name(number), "labels": labels},
@@ -52,8 +58,10 @@ async fn renew(client: Client, number: usize) -> Result<Reply> {
 /// A new node is tainted until the node controller has seen it ready.
 async fn wait_until_untainted(client: &Client, count: usize) -> Result<()> {
     for number in 0..count {
-        super::wait_for(client, &format!("/api/v1/nodes/{}", name(number)), |node| node["spec"]["taints"][0].is_null())
-            .await?;
+        super::wait_for(client, &format!("/api/v1/nodes/{}", name(number)), |node| {
+            node["spec"]["taints"][0].is_null()
+        })
+        .await?;
     }
     Ok(())
 }

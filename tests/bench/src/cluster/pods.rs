@@ -42,7 +42,8 @@ pub struct Pod {
 impl Pod {
     /// From its creation to its binding, if it is bound.
     pub fn seconds_until_bound(&self) -> Option<i64> {
-        let bound = self.status.conditions.iter().find(|condition| condition.r#type == "PodScheduled")?;
+        let bound =
+            self.status.conditions.iter().find(|condition| condition.r#type == "PodScheduled")?;
         Some(bound.last_transition_time?.as_second() - self.metadata.creation_timestamp.as_second())
     }
 }
@@ -93,8 +94,9 @@ impl PodWatch {
 
     pub async fn next(&mut self) -> Result<Pod> {
         loop {
-            let line =
-                tokio::time::timeout(super::STALL_LIMIT, self.watch.next_line()).await.context("no pod changes")??;
+            let line = tokio::time::timeout(super::STALL_LIMIT, self.watch.next_line())
+                .await
+                .context("no pod changes")??;
             match line.map(|line| serde_json::from_slice(&line)) {
                 Some(Ok(Event { object })) => {
                     self.version.clone_from(&object.metadata.resource_version);
@@ -103,8 +105,10 @@ impl PodWatch {
                 // A Status: the version has expired.
                 Some(Err(_)) => *self = Self::open(&self.client).await?,
                 None => {
-                    self.watch =
-                        self.client.watch(&format!("{PODS}?watch=true&resourceVersion={}", self.version)).await?
+                    self.watch = self
+                        .client
+                        .watch(&format!("{PODS}?watch=true&resourceVersion={}", self.version))
+                        .await?
                 }
             }
         }

@@ -57,7 +57,8 @@ enum Sort {
 impl Sort {
     fn deployment(self, number: usize, replicas: usize) -> Value {
         let mut deployment = pods::deployment(number, replicas);
-        let mut term = json!({"topologyKey": nodes::ZONE, "labelSelector": deployment["spec"]["selector"]});
+        let mut term =
+            json!({"topologyKey": nodes::ZONE, "labelSelector": deployment["spec"]["selector"]});
         let spec = &mut deployment["spec"]["template"]["spec"];
         match self {
             Self::Plain => {}
@@ -66,7 +67,8 @@ impl Sort {
                 spec["topologySpreadConstraints"] = json!([term]);
             }
             Self::Affinity => {
-                spec["affinity"]["podAffinity"] = json!({"requiredDuringSchedulingIgnoredDuringExecution": [term]})
+                spec["affinity"]["podAffinity"] =
+                    json!({"requiredDuringSchedulingIgnoredDuringExecution": [term]})
             }
         }
         deployment
@@ -91,8 +93,12 @@ pub async fn run(args: Args) -> Result<()> {
         println!("{sort:?}, trireme: {ours}");
         let Some(bin) = &peers else { continue };
         let theirs = kubernetes(&args, sort, bin).await?;
-        let [our_rate, their_rate] = [&ours, &theirs].map(|measured| measured["per_second"].as_f64().unwrap_or(0.0));
-        println!("{sort:?}, kubernetes: {theirs}\n{sort:?}: {:.1} times as fast", our_rate / their_rate);
+        let [our_rate, their_rate] =
+            [&ours, &theirs].map(|measured| measured["per_second"].as_f64().unwrap_or(0.0));
+        println!(
+            "{sort:?}, kubernetes: {theirs}\n{sort:?}: {:.1} times as fast",
+            our_rate / their_rate
+        );
     }
     Ok(())
 }
@@ -117,8 +123,10 @@ async fn measure(plane: &ControlPlane, args: &Args, sort: Sort, pods: usize) -> 
     let (watch, replicas) = (PodWatch::open(&plane.clients[0]).await?, args.replicas.get());
     let meter = Meter::start(&plane.pids)?;
     let deployment = move |number| sort.deployment(number, replicas.min(pods - number * replicas));
-    let (mut latencies, ()) =
-        tokio::try_join!(until_bound(watch, pods), plane.create(DEPLOYMENTS, pods.div_ceil(replicas), deployment))?;
+    let (mut latencies, ()) = tokio::try_join!(
+        until_bound(watch, pods),
+        plane.create(DEPLOYMENTS, pods.div_ceil(replicas), deployment)
+    )?;
     let mut measured = meter.stop(pods)?;
     let (largest, sum) = plane.megabytes()?;
     measured["bound"] = latencies.all.len().into();
@@ -133,7 +141,9 @@ async fn until_bound(mut watch: PodWatch, pods: usize) -> Result<Latencies> {
     while latencies.all.len() < pods {
         let pod = watch.next().await?;
         let since = pending_since.entry(pod.metadata.name).or_insert_with(|| Some(Instant::now()));
-        latencies.all.extend(since.take_if(|_| pod.spec.node_name.is_some()).map(|since| since.elapsed()));
+        latencies
+            .all
+            .extend(since.take_if(|_| pod.spec.node_name.is_some()).map(|since| since.elapsed()));
     }
     Ok(latencies)
 }

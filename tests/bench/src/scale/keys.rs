@@ -36,7 +36,9 @@ fn key(number: u64) -> Bytes {
 pub(super) async fn run(args: &Args) -> Result<()> {
     let (keys, per_second) = (args.of(1_000_000, 1000), args.of(1000, 100));
     let watchers = usize::try_from(args.of(200, 4))?;
-    println!("\n{keys} keys of {VALUE_BYTES} bytes, {per_second} writes/s, {watchers} watchers of them all");
+    println!(
+        "\n{keys} keys of {VALUE_BYTES} bytes, {per_second} writes/s, {watchers} watchers of them all"
+    );
     let cluster = Arc::new(Cluster::store(3, "http")?);
     let store = measured_store(&cluster).await?;
     let begun = Instant::now();
@@ -56,11 +58,15 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     for _ in 0..STARTS {
         starts.push(format!("{:.2}", restart(&cluster, idle).await?.as_secs_f64()));
     }
-    println!("a member killed and started, without other load: {} s from its start until it serves", starts.join(", "));
+    println!(
+        "a member killed and started, without other load: {} s from its start until it serves",
+        starts.join(", ")
+    );
     // By now the allocator of the other two has given back what the filling has freed.
     memory(&cluster, "memory of the members after that")?;
     WriteLatencies::print_head("");
-    let mut writes = OpenLoop { connections: writers, per_second, request: put, done: Arc::default() };
+    let mut writes =
+        OpenLoop { connections: writers, per_second, request: put, done: Arc::default() };
     writes.during(rest(STEADY)).await?.1.print("nothing else");
     // Watched from here on, so that every write is counted.
     writes.done = Arc::default();
@@ -78,7 +84,8 @@ pub(super) async fn run(args: &Args) -> Result<()> {
 
 /// The member that has neither watchers nor writers.
 fn idle_member(cluster: &Cluster, store: &MeasuredStore) -> Result<&'static str> {
-    let index = (0..3).find(|index| cluster.etcd(*index) == store.addresses[2]).context("a member")?;
+    let index =
+        (0..3).find(|index| cluster.etcd(*index) == store.addresses[2]).context("a member")?;
     Ok(MEMBERS[index])
 }
 
@@ -139,8 +146,9 @@ async fn start(cluster: &Arc<Cluster>, name: &'static str) -> Result<()> {
 
 /// Downloads a backup, and returns its size.
 async fn save(client: &Client) -> Result<u64> {
-    let (_requests, mut parts) =
-        client.stream("/etcdserverpb.Maintenance/Snapshot", vec![framed(&pb::SnapshotRequest {})]).await?;
+    let (_requests, mut parts) = client
+        .stream("/etcdserverpb.Maintenance/Snapshot", vec![framed(&pb::SnapshotRequest {})])
+        .await?;
     let mut bytes = 0;
     loop {
         let part = pb::SnapshotResponse::decode(parts.next().await?)?;
@@ -169,7 +177,11 @@ async fn fill(store: &MeasuredStore, keys: u64) -> Result<()> {
         tokio::spawn(async move {
             let step = usize::try_from(WRITERS * AT_ONCE)?;
             for first in (writer * AT_ONCE..keys).step_by(step) {
-                let put = |number| pb::PutRequest { key: key(number), value: value(VALUE_BYTES), ..Default::default() };
+                let put = |number| pb::PutRequest {
+                    key: key(number),
+                    value: value(VALUE_BYTES),
+                    ..Default::default()
+                };
                 let op = |number| pb::RequestOp { request: Some(Request::RequestPut(put(number))) };
                 let success = (first..(first + AT_ONCE).min(keys)).map(op).collect();
                 let txn = pb::TxnRequest { success, ..Default::default() };
@@ -218,7 +230,8 @@ impl Watchers {
                 range_end: Bytes::from_static(b"scale0"),
                 ..Default::default()
             };
-            let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+            let request =
+                pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
             let connection = &connections[watcher % connections.len()];
             let (requests, mut answers) =
                 connection.stream("/etcdserverpb.Watch/Watch", vec![framed(&request)]).await?;
@@ -229,7 +242,11 @@ impl Watchers {
                 let _requests = requests;
                 loop {
                     let response = pb::WatchResponse::decode(answers.next().await?)?;
-                    ensure!(!response.canceled, "a watch was cancelled: {}", response.cancel_reason);
+                    ensure!(
+                        !response.canceled,
+                        "a watch was cancelled: {}",
+                        response.cancel_reason
+                    );
                     counter.fetch_add(response.events.len() as u64, Ordering::Relaxed);
                 }
             }));
@@ -242,8 +259,15 @@ impl Watchers {
         let begun = Instant::now();
         let least = || self.seen.iter().map(|seen| seen.load(Ordering::Relaxed)).min().unwrap_or(0);
         while least() < written {
-            ensure!(begun.elapsed() < WAIT_LIMIT, "a watcher has seen {} of {written} writes", least());
-            ensure!(!self.readers.iter().any(tokio::task::JoinHandle::is_finished), "a watcher has ended");
+            ensure!(
+                begun.elapsed() < WAIT_LIMIT,
+                "a watcher has seen {} of {written} writes",
+                least()
+            );
+            ensure!(
+                !self.readers.iter().any(tokio::task::JoinHandle::is_finished),
+                "a watcher has ended"
+            );
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         let took = begun.elapsed();

@@ -26,7 +26,10 @@ const MEASURED: Duration = Duration::from_secs(20);
 
 pub(super) async fn run(args: &Args) -> Result<()> {
     let leases = args.of(100_000, 1000);
-    println!("\n{leases} leases of {TTL_S} s, each renewed every {} s over {STREAMS} streams", RENEWED_EVERY.as_secs());
+    println!(
+        "\n{leases} leases of {TTL_S} s, each renewed every {} s over {STREAMS} streams",
+        RENEWED_EVERY.as_secs()
+    );
     let cluster = Cluster::store(3, "http")?;
     let store = measured_store(&cluster).await?;
     report(&store, "without leases, of a core", &measure(&store, MEASURED / 4).await?);
@@ -67,9 +70,11 @@ async fn measure(store: &MeasuredStore, time: Duration) -> Result<BTreeMap<Strin
 
 fn report(store: &MeasuredStore, what: &str, shares: &BTreeMap<String, f64>) {
     let all: f64 = shares.values().sum();
-    let mut by_share: Vec<(&String, &f64)> = shares.iter().filter(|(_, share)| **share >= 0.002).collect();
+    let mut by_share: Vec<(&String, &f64)> =
+        shares.iter().filter(|(_, share)| **share >= 0.002).collect();
     by_share.sort_by(|a, b| b.1.total_cmp(a.1));
-    let parts: Vec<String> = by_share.iter().map(|(name, share)| format!("{name} {share:.3}")).collect();
+    let parts: Vec<String> =
+        by_share.iter().map(|(name, share)| format!("{name} {share:.3}")).collect();
     println!("{} members together, {what}: {all:.3} ({})", store.pids.len(), parts.join(", "));
 }
 
@@ -108,7 +113,8 @@ async fn grant(client: &Client, count: usize) -> Result<Vec<i64>> {
         let client = client.clone();
         tokio::spawn(async move {
             let request = pb::LeaseGrantRequest { ttl: TTL_S, id: 0 };
-            let lease: pb::LeaseGrantResponse = client.call("/etcdserverpb.Lease/LeaseGrant", &request).await?;
+            let lease: pb::LeaseGrantResponse =
+                client.call("/etcdserverpb.Lease/LeaseGrant", &request).await?;
             anyhow::Ok(lease.id)
         })
     });
@@ -120,11 +126,19 @@ async fn grant(client: &Client, count: usize) -> Result<Vec<i64>> {
 }
 
 fn renewals(ids: &[i64]) -> Bytes {
-    ids.iter().map(|id| framed(&pb::LeaseKeepAliveRequest { id: *id })).collect::<Vec<_>>().concat().into()
+    ids.iter()
+        .map(|id| framed(&pb::LeaseKeepAliveRequest { id: *id }))
+        .collect::<Vec<_>>()
+        .concat()
+        .into()
 }
 
 /// Waits until so many leases exist.
-async fn wait_for(store: &MeasuredStore, leases: u64, streams: &[JoinHandle<Result<()>>]) -> Result<()> {
+async fn wait_for(
+    store: &MeasuredStore,
+    leases: u64,
+    streams: &[JoinHandle<Result<()>>],
+) -> Result<()> {
     let client = store.connect(Members::Leader, 1).await?.remove(0);
     loop {
         ensure!(!streams.iter().any(JoinHandle::is_finished), "a stream has ended");

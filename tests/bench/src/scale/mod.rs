@@ -19,9 +19,15 @@ pub use setup::Args;
 /// When a server does not start, answers with an error, or a watcher misses an event.
 pub async fn run(args: Args) -> Result<()> {
     if args.cluster {
-        return crate::cluster::scale::run(args.of(1500, 2).try_into()?, Duration::from_secs(args.of(30, 1))).await;
+        return crate::cluster::scale::run(
+            args.of(1500, 2).try_into()?,
+            Duration::from_secs(args.of(30, 1)),
+        )
+        .await;
     }
-    println!("three members on loopback, fsync on, plain text; clients on the same machine; latencies in ms");
+    println!(
+        "three members on loopback, fsync on, plain text; clients on the same machine; latencies in ms"
+    );
     if args.wants("keys") {
         keys::run(&args).await?;
     }

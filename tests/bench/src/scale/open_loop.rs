@@ -57,19 +57,26 @@ impl WriteLatencies {
 
     /// Prints the head of the table.
     pub fn print_head(what: &str) {
-        println!("{what:<52}{:>9}{:>9}{:>9}{:>9}{:>9}", "seconds", "puts/s", "p50", "p99", "longest");
+        println!(
+            "{what:<52}{:>9}{:>9}{:>9}{:>9}{:>9}",
+            "seconds", "puts/s", "p50", "p99", "longest"
+        );
     }
 }
 
 impl<R: Fn(u64) -> pb::PutRequest + Clone + Send + 'static> OpenLoop<R> {
     /// Runs an operation during the writes, and returns its result and their latencies. The writes begin anew each
     /// time, so that the effects of one operation do not count for the next.
-    pub async fn during<T>(&self, work: impl Future<Output = Result<T>>) -> Result<(T, WriteLatencies)> {
+    pub async fn during<T>(
+        &self,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<(T, WriteLatencies)> {
         let latencies = Arc::new(Mutex::new(Histogram::<u64>::new(3)?));
         let stop = Arc::new(AtomicBool::new(false));
         let start = Instant::now();
-        let writers =
-            (0..WRITERS).map(|writer| tokio::spawn(self.clone().write(writer, start, latencies.clone(), stop.clone())));
+        let writers = (0..WRITERS).map(|writer| {
+            tokio::spawn(self.clone().write(writer, start, latencies.clone(), stop.clone()))
+        });
         let writers: Vec<_> = writers.collect();
         let done = work.await?;
         let took = start.elapsed();

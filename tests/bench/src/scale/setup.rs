@@ -25,7 +25,12 @@ impl Args {
     }
 
     /// A number of the full size, scaled, but at least so large.
-    #[expect(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "counts")]
+    #[expect(
+        clippy::cast_precision_loss,
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "counts"
+    )]
     pub(super) fn of(&self, full: u64, least: u64) -> u64 {
         ((full as f64 * self.size).round() as u64).max(least)
     }

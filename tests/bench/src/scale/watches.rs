@@ -39,10 +39,13 @@ fn now_us() -> u64 {
 
 pub(super) async fn run(args: &Args) -> Result<()> {
     let (watches, per_second) = (args.of(100_000, 100), args.of(1000, 100));
-    println!("\n{watches} watches of a key each on one follower, over {STREAMS} streams; {per_second} writes/s");
+    println!(
+        "\n{watches} watches of a key each on one follower, over {STREAMS} streams; {per_second} writes/s"
+    );
     let cluster = Cluster::store(3, "http")?;
     let store = measured_store(&cluster).await?;
-    let index = (0..3).find(|index| cluster.etcd(*index) == store.addresses[1]).context("a member")?;
+    let index =
+        (0..3).find(|index| cluster.etcd(*index) == store.addresses[1]).context("a member")?;
     let pid = cluster.pid(MEMBERS[index])?;
     let before = usage::of(&[pid])?.memory_bytes;
     let begun = Instant::now();
@@ -60,7 +63,11 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     let put = move |number: u64| {
         let mut stamped = value(VALUE_BYTES).to_vec();
         stamped[..8].copy_from_slice(&now_us().to_be_bytes());
-        pb::PutRequest { key: key(number.wrapping_mul(7919) % watches), value: stamped.into(), ..Default::default() }
+        pb::PutRequest {
+            key: key(number.wrapping_mul(7919) % watches),
+            value: stamped.into(),
+            ..Default::default()
+        }
     };
     WriteLatencies::print_head("puts");
     let writes = OpenLoop { connections: writers, per_second, request: put, done: Arc::default() };
@@ -127,16 +134,23 @@ fn create(key: Bytes, range_end: Bytes) -> Bytes {
 }
 
 /// Creates the watches, and starts to read their streams.
-async fn start(store: &MeasuredStore, watches: u64, arrivals: &EventLatencies) -> Result<Vec<JoinHandle<Result<()>>>> {
+async fn start(
+    store: &MeasuredStore,
+    watches: u64,
+    arrivals: &EventLatencies,
+) -> Result<Vec<JoinHandle<Result<()>>>> {
     let connections = store.connect(Members::Follower, usize::try_from(STREAMS)?).await?;
     let making = connections.into_iter().zip(0..).map(|(connection, stream): (Client, u64)| {
         let arrivals = arrivals.clone();
         tokio::spawn(async move {
             let numbers: Vec<u64> = (stream..watches).step_by(usize::try_from(STREAMS)?).collect();
             let mut numbers = numbers.chunks(usize::try_from(AT_ONCE)?);
-            let ask = |numbers: &[u64]| numbers.iter().map(|number| create(key(*number), Bytes::new())).collect();
+            let ask = |numbers: &[u64]| {
+                numbers.iter().map(|number| create(key(*number), Bytes::new())).collect()
+            };
             let first = numbers.next().context("a watch for each stream")?;
-            let (requests, mut answers) = connection.stream("/etcdserverpb.Watch/Watch", ask(first)).await?;
+            let (requests, mut answers) =
+                connection.stream("/etcdserverpb.Watch/Watch", ask(first)).await?;
             read_created(&mut answers, first.len()).await?;
             for more in numbers {
                 let _ = requests.send(ask(more).concat().into());
@@ -160,7 +174,11 @@ async fn start(store: &MeasuredStore, watches: u64, arrivals: &EventLatencies) -
 async fn read_created(answers: &mut Answers, count: usize) -> Result<()> {
     for _ in 0..count {
         let answer = pb::WatchResponse::decode(answers.next().await?)?;
-        ensure!(answer.created && !answer.canceled, "a watch was refused: {}", answer.cancel_reason);
+        ensure!(
+            answer.created && !answer.canceled,
+            "a watch was refused: {}",
+            answer.cancel_reason
+        );
     }
     Ok(())
 }
@@ -185,7 +203,11 @@ async fn read_all(mut answers: Answers) -> Result<u64> {
         let response = pb::WatchResponse::decode(answers.next().await?)?;
         ensure!(!response.canceled, "the slow watch was cancelled: {}", response.cancel_reason);
         for kv in response.events.iter().filter_map(|event| event.kv.as_ref()) {
-            ensure!(last == 0 || kv.mod_revision == last + 1, "revision {} follows {last}", kv.mod_revision);
+            ensure!(
+                last == 0 || kv.mod_revision == last + 1,
+                "revision {} follows {last}",
+                kv.mod_revision
+            );
             last = kv.mod_revision;
             seen += 1;
             if u64::from_be_bytes(kv.value.get(..8).context("a stamp")?.try_into()?) > begun {

@@ -35,10 +35,15 @@ impl Body for Outgoing {
     type Data = Bytes;
     type Error = Infallible;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         match &mut *self {
             Self::One(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
-            Self::Many(queue) => queue.poll_recv(cx).map(|next| next.map(|bytes| Ok(Frame::data(bytes)))),
+            Self::Many(queue) => {
+                queue.poll_recv(cx).map(|next| next.map(|bytes| Ok(Frame::data(bytes))))
+            }
         }
     }
 
@@ -59,7 +64,9 @@ pub fn framed(message: &impl Message) -> Bytes {
 impl Client {
     /// Connects, with TLS when there are credentials.
     pub async fn connect(address: SocketAddr, credentials: Option<&Credentials>) -> Result<Self> {
-        let socket = TcpStream::connect(address).await.with_context(|| format!("connecting to {address}"))?;
+        let socket = TcpStream::connect(address)
+            .await
+            .with_context(|| format!("connecting to {address}"))?;
         socket.set_nodelay(true)?;
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder
@@ -73,7 +80,8 @@ impl Client {
                 sender
             }
             Some(credentials) => {
-                let (sender, connection) = builder.handshake(TokioIo::new(credentials.secure(socket).await?)).await?;
+                let (sender, connection) =
+                    builder.handshake(TokioIo::new(credentials.secure(socket).await?)).await?;
                 tokio::spawn(connection);
                 sender
             }
@@ -98,7 +106,8 @@ impl Client {
     pub async fn raw(&self, path: &'static str, request: Bytes) -> Result<Bytes> {
         let mut body = self.send(path, Outgoing::One(Some(request))).await?;
         let mut message = Bytes::new();
-        while let Some(frame) = std::future::poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
+        while let Some(frame) = std::future::poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await
+        {
             match frame?.into_data() {
                 Ok(data) if message.is_empty() => message = data,
                 Ok(data) => message = [&message[..], &data[..]].concat().into(),
@@ -114,7 +123,11 @@ impl Client {
     }
 
     /// As [`Client::raw`], decoded.
-    pub async fn call<R: Message + Default>(&self, path: &'static str, request: &impl Message) -> Result<R> {
+    pub async fn call<R: Message + Default>(
+        &self,
+        path: &'static str,
+        request: &impl Message,
+    ) -> Result<R> {
         Ok(R::decode(self.raw(path, framed(request)).await?)?)
     }
 
@@ -162,7 +175,8 @@ impl Answers {
                 }
             }
             let body = &mut self.body;
-            let Some(frame) = std::future::poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx)).await else {
+            let Some(frame) = std::future::poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx)).await
+            else {
                 bail!("the stream ended");
             };
             match frame?.into_data() {

@@ -22,7 +22,8 @@ type Record = [u8; VALUE_BYTES];
 
 /// Measures one client's writes for so long. Blocks.
 pub(super) fn measure(duration: Duration) -> Result<Sample> {
-    let ((mut client, to_client), (to_first, first), (to_second, second)) = (pair()?, pair()?, pair()?);
+    let ((mut client, to_client), (to_first, first), (to_second, second)) =
+        (pair()?, pair()?, pair()?);
     let (own_log, first_log, second_log) = (Log::new()?, Log::new()?, Log::new()?);
     let members = [
         std::thread::spawn(move || lead(to_client, [to_first, to_second], own_log)),
@@ -80,7 +81,8 @@ fn lead(mut client: TcpStream, followers: [TcpStream; 2], mut log: Log) -> Resul
         }
         log.append(&record)?;
         while stored.iter().all(|count| *count < log.written) {
-            let mut sockets = followers.each_ref().map(|follower| PollFd::new(follower, PollFlags::IN));
+            let mut sockets =
+                followers.each_ref().map(|follower| PollFd::new(follower, PollFlags::IN));
             poll(&mut sockets, None)?;
             for ((socket, mut follower), count) in sockets.iter().zip(&followers).zip(&mut stored) {
                 if !socket.revents().is_empty() {

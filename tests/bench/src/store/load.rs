@@ -108,7 +108,12 @@ impl Load {
 
 /// From counts to a sample.
 #[expect(clippy::cast_precision_loss, reason = "counts and microseconds are far below 2^52")]
-pub fn sample(operations: u64, duration: Duration, used: Scheduled, latencies: &Histogram<u64>) -> Sample {
+pub fn sample(
+    operations: u64,
+    duration: Duration,
+    used: Scheduled,
+    latencies: &Histogram<u64>,
+) -> Sample {
     Sample {
         per_second: operations as f64 / duration.as_secs_f64(),
         p50_ms: latencies.value_at_quantile(0.5) as f64 / 1e3,

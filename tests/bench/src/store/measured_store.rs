@@ -52,7 +52,9 @@ impl MeasuredStore {
             let client = Client::connect(*address, self.credentials.as_ref()).await?;
             let status: pb::StatusResponse =
                 client.call("/etcdserverpb.Maintenance/Status", &pb::StatusRequest {}).await?;
-            if status.leader != 0 && status.header.is_some_and(|header| header.member_id == status.leader) {
+            if status.leader != 0
+                && status.header.is_some_and(|header| header.member_id == status.leader)
+            {
                 return Ok(index);
             }
         }

@@ -39,10 +39,18 @@ pub async fn run(args: Args) -> Result<()> {
     );
     println!("{:<44}{:>10}{:>9}{:>9}{:>9}{:>10}", "", "per s", "p50", "p99", "CPU µs", "switches");
     if ONE_CLIENT.contains(&args.only) {
-        table::print_row("floor", ONE_CLIENT, floor::measure(Duration::from_secs_f64(args.seconds))?);
+        table::print_row(
+            "floor",
+            ONE_CLIENT,
+            floor::measure(Duration::from_secs_f64(args.seconds))?,
+        );
     }
     let (_cluster, ours) = trireme("trireme", &tests_e2e::cluster::binary(), scheme, &args)?;
-    let release = args.release.as_ref().map(|binary| trireme("release", binary, scheme, &args)).transpose()?;
+    let release = args
+        .release
+        .as_ref()
+        .map(|binary| trireme("release", binary, scheme, &args))
+        .transpose()?;
     let (_release_cluster, release) = release.unzip();
     let mut stores = Vec::new();
     for store in [Some(ours), release].into_iter().flatten() {
@@ -60,7 +68,12 @@ pub async fn run(args: Args) -> Result<()> {
 }
 
 /// Starts three members of a binary of Trireme. They run until the cluster is dropped.
-fn trireme(name: &'static str, binary: &Path, scheme: &str, args: &Args) -> Result<(Cluster, MeasuredStore)> {
+fn trireme(
+    name: &'static str,
+    binary: &Path,
+    scheme: &str,
+    args: &Args,
+) -> Result<(Cluster, MeasuredStore)> {
     let cluster = Cluster::store_started_by(binary, 3, scheme, &[])?;
     let store = MeasuredStore {
         name,
@@ -76,7 +89,11 @@ fn key(number: u64) -> Bytes {
 }
 
 fn put(number: u64) -> Bytes {
-    framed(&pb::PutRequest { key: key(number), value: vec![b'x'; VALUE_BYTES].into(), ..Default::default() })
+    framed(&pb::PutRequest {
+        key: key(number),
+        value: vec![b'x'; VALUE_BYTES].into(),
+        ..Default::default()
+    })
 }
 
 fn get(number: u64, serializable: bool) -> Bytes {
@@ -109,10 +126,17 @@ async fn mixed(client: Client, number: u64) -> Result<()> {
         }
         2 | 3 => {
             let found: pb::RangeResponse = client
-                .call("/etcdserverpb.KV/Range", &pb::RangeRequest { key: key(number), ..Default::default() })
+                .call(
+                    "/etcdserverpb.KV/Range",
+                    &pb::RangeRequest { key: key(number), ..Default::default() },
+                )
                 .await?;
             let revision = found.kvs.first().map_or(0, |kv| kv.mod_revision);
-            let put = pb::PutRequest { key: key(number), value: vec![b'y'; VALUE_BYTES].into(), ..Default::default() };
+            let put = pb::PutRequest {
+                key: key(number),
+                value: vec![b'y'; VALUE_BYTES].into(),
+                ..Default::default()
+            };
             let get = pb::RangeRequest { key: key(number), ..Default::default() };
             let guarded = pb::TxnRequest {
                 compare: vec![pb::Compare {
@@ -146,8 +170,12 @@ async fn measure(table: &mut Table<'_>) -> Result<()> {
     }
     table.load("mixed", Members::All, 100, 12, mixed).await?;
     let load = streams::load(1, table.args.seconds);
-    table.add("watch events, 1000 on 100 streams", async |store| streams::watches(store, load).await).await?;
-    table.add("renewals, 2000 on 100 streams", async |store| streams::renewals(store, load).await).await?;
+    table
+        .add("watch events, 1000 on 100 streams", async |store| streams::watches(store, load).await)
+        .await?;
+    table
+        .add("renewals, 2000 on 100 streams", async |store| streams::renewals(store, load).await)
+        .await?;
     Ok(())
 }
 

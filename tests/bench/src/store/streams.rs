@@ -47,7 +47,8 @@ pub async fn watches(store: &MeasuredStore, load: Load) -> Result<Sample> {
         opened.push((requests, answers));
     }
     let writer = store.connect(Members::Leader, 1).await?.remove(0);
-    let (start, end) = (Instant::now() + load.warm_up, Instant::now() + load.warm_up + load.duration);
+    let (start, end) =
+        (Instant::now() + load.warm_up, Instant::now() + load.warm_up + load.duration);
     let delivered = Arc::new(AtomicU64::new(0));
     let mut readers = Vec::new();
     for (requests, mut answers) in opened {
@@ -75,7 +76,8 @@ pub async fn watches(store: &MeasuredStore, load: Load) -> Result<Sample> {
         while !stopping.load(Ordering::Relaxed) {
             let mut value = vec![0; 256];
             value[..8].copy_from_slice(&now_us().to_be_bytes());
-            let put = pb::PutRequest { key: key.clone(), value: value.into(), ..Default::default() };
+            let put =
+                pb::PutRequest { key: key.clone(), value: value.into(), ..Default::default() };
             writer.raw("/etcdserverpb.KV/Put", framed(&put)).await?;
         }
         anyhow::Ok(())
@@ -102,7 +104,8 @@ pub async fn renewals(store: &MeasuredStore, load: Load) -> Result<Sample> {
         let mut ids = Vec::new();
         for _ in 0..LEASES {
             let request = pb::LeaseGrantRequest { ttl: 600, id: 0 };
-            let lease: pb::LeaseGrantResponse = connection.call("/etcdserverpb.Lease/LeaseGrant", &request).await?;
+            let lease: pb::LeaseGrantResponse =
+                connection.call("/etcdserverpb.Lease/LeaseGrant", &request).await?;
             ids.push(lease.id);
         }
         granted.push(ids);
@@ -110,11 +113,16 @@ pub async fn renewals(store: &MeasuredStore, load: Load) -> Result<Sample> {
     // All are open before the time counts: under the load of the others, opening one can take long.
     let mut opened = Vec::new();
     for (connection, ids) in connections.iter().zip(&granted) {
-        let all: Vec<Bytes> = ids.iter().map(|id| framed(&pb::LeaseKeepAliveRequest { id: *id })).collect();
+        let all: Vec<Bytes> =
+            ids.iter().map(|id| framed(&pb::LeaseKeepAliveRequest { id: *id })).collect();
         let all = Bytes::from(all.concat());
-        opened.push((connection.stream("/etcdserverpb.Lease/LeaseKeepAlive", vec![all.clone()]).await?, all));
+        opened.push((
+            connection.stream("/etcdserverpb.Lease/LeaseKeepAlive", vec![all.clone()]).await?,
+            all,
+        ));
     }
-    let (start, end) = (Instant::now() + load.warm_up, Instant::now() + load.warm_up + load.duration);
+    let (start, end) =
+        (Instant::now() + load.warm_up, Instant::now() + load.warm_up + load.duration);
     let renewed = Arc::new(AtomicU64::new(0));
     let mut streams = Vec::new();
     for ((requests, mut answers), all) in opened {
@@ -150,7 +158,8 @@ pub async fn renewals(store: &MeasuredStore, load: Load) -> Result<Sample> {
     for (connection, ids) in connections.iter().zip(granted) {
         for id in ids {
             let request = pb::LeaseRevokeRequest { id };
-            let _: pb::LeaseRevokeResponse = connection.call("/etcdserverpb.Lease/LeaseRevoke", &request).await?;
+            let _: pb::LeaseRevokeResponse =
+                connection.call("/etcdserverpb.Lease/LeaseRevoke", &request).await?;
         }
     }
     Ok(sample(last - first, load.duration, after.since(before), &latencies))
@@ -158,5 +167,9 @@ pub async fn renewals(store: &MeasuredStore, load: Load) -> Result<Sample> {
 
 /// How long a load runs, from what the command line says.
 pub fn load(clients: usize, seconds: f64) -> Load {
-    Load { clients, warm_up: Duration::from_secs_f64(seconds / 4.0), duration: Duration::from_secs_f64(seconds) }
+    Load {
+        clients,
+        warm_up: Duration::from_secs_f64(seconds / 4.0),
+        duration: Duration::from_secs_f64(seconds),
+    }
 }

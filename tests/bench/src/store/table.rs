@@ -40,7 +40,9 @@ pub(super) const KEYS: u64 = 10_000;
 
 pub(super) fn print_row(store: &str, load: &str, sample: Sample) {
     let Sample { per_second, p50_ms, p99_ms, cpu_us, switches } = sample;
-    println!("{store:<8}{load:<36}{per_second:>10.0}{p50_ms:>9.2}{p99_ms:>9.2}{cpu_us:>9.1}{switches:>10.2}");
+    println!(
+        "{store:<8}{load:<36}{per_second:>10.0}{p50_ms:>9.2}{p99_ms:>9.2}{cpu_us:>9.1}{switches:>10.2}"
+    );
 }
 
 /// The rows of a table as they come.
@@ -98,11 +100,18 @@ impl Table<'_> {
     pub(super) fn print_ratios(&self) {
         for (index, other) in self.stores.iter().enumerate().skip(1) {
             let title = format!("Trireme to {}", other.name);
-            println!("\n{title:<44}{:>10}{:>9}{:>9}{:>9}{:>10}", "per s", "p50", "p99", "CPU", "switches");
+            println!(
+                "\n{title:<44}{:>10}{:>9}{:>9}{:>9}{:>10}",
+                "per s", "p50", "p99", "CPU", "switches"
+            );
             for (name, samples) in &self.rows {
-                let ratios: Vec<_> = samples[0].iter().zip(&samples[index]).map(|(a, b)| a.ratio_to(b)).collect();
-                let Sample { per_second, p50_ms, p99_ms, cpu_us, switches } = Sample::median(&ratios);
-                println!("{name:<44}{per_second:>10.2}{p50_ms:>9.2}{p99_ms:>9.2}{cpu_us:>9.2}{switches:>10.2}");
+                let ratios: Vec<_> =
+                    samples[0].iter().zip(&samples[index]).map(|(a, b)| a.ratio_to(b)).collect();
+                let Sample { per_second, p50_ms, p99_ms, cpu_us, switches } =
+                    Sample::median(&ratios);
+                println!(
+                    "{name:<44}{per_second:>10.2}{p50_ms:>9.2}{p99_ms:>9.2}{cpu_us:>9.2}{switches:>10.2}"
+                );
             }
         }
     }

@@ -39,5 +39,7 @@ fn has_recorded_version(name: &str, path: &Path) -> bool {
         _ => return true,
     };
     let answer = Command::new(path).arg(question).output();
-    answer.is_ok_and(|answer| String::from_utf8_lossy(&answer.stdout).to_lowercase().contains("version: 3.7."))
+    answer.is_ok_and(|answer| {
+        String::from_utf8_lossy(&answer.stdout).to_lowercase().contains("version: 3.7.")
+    })
 }

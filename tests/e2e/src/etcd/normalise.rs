@@ -66,7 +66,8 @@ fn tokens(line: &str) -> Vec<&str> {
     let chars: Vec<(usize, char)> = line.char_indices().collect();
     for (position, (at, c)) in chars.iter().enumerate() {
         let end = at + c.len_utf8();
-        let goes_on = in_word(*c) && chars.get(position + 1).is_some_and(|(_, next)| in_word(*next));
+        let goes_on =
+            in_word(*c) && chars.get(position + 1).is_some_and(|(_, next)| in_word(*next));
         if !goes_on {
             tokens.push(&line[start..end]);
             start = end;
@@ -101,9 +102,18 @@ mod tests {
     #[test]
     fn line_replaces_ids_ports_and_times() {
         let check = |text: &str, expected: &str| assert_eq!(line(text), expected);
-        check(r#"{"header":{"cluster_id":1484,"revision":2}}"#, r#"{"header":{"cluster_id":N,"revision":2}}"#);
-        check("lease 694d9a1f2b3c4d5e granted with TTL(60s)", "lease ID granted with TTL(DURATION)");
-        check("8211f1d0f64f3269, started, m1, http://127.0.0.1:2380", "ID, started, m1, http://127.0.0.1:PORT");
+        check(
+            r#"{"header":{"cluster_id":1484,"revision":2}}"#,
+            r#"{"header":{"cluster_id":N,"revision":2}}"#,
+        );
+        check(
+            "lease 694d9a1f2b3c4d5e granted with TTL(60s)",
+            "lease ID granted with TTL(DURATION)",
+        );
+        check(
+            "8211f1d0f64f3269, started, m1, http://127.0.0.1:2380",
+            "ID, started, m1, http://127.0.0.1:PORT",
+        );
         check("1, started, m1", "ID, started, m1");
         check("took = 2.3001ms", "took = DURATION");
         check(r#""Lease" : 0"#, r#""Lease" : 0"#);

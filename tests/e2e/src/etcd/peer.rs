@@ -31,7 +31,8 @@ impl Etcd {
         let dir = tempfile::Builder::new().prefix("trireme-etcd-").tempdir()?;
         let ports = Ports::claim();
         let mut etcd = Self { dir, ports, children: Vec::new() };
-        let peers: Vec<String> = (0..MEMBERS).map(|i| format!("m{}=http://{}", i + 1, etcd.address(i, 30))).collect();
+        let peers: Vec<String> =
+            (0..MEMBERS).map(|i| format!("m{}=http://{}", i + 1, etcd.address(i, 30))).collect();
         for index in 0..MEMBERS {
             let (client, peer) = (etcd.address(index, 20), etcd.address(index, 30));
             let name = format!("m{}", index + 1);
@@ -45,7 +46,8 @@ impl Etcd {
                 .arg(format!("--initial-advertise-peer-urls=http://{peer}"))
                 .arg(format!("--initial-cluster={}", peers.join(",")))
                 .arg("--log-level=error");
-            etcd.children.push(Process::start(&mut command, &etcd.dir.path().join(format!("{name}.log")))?);
+            etcd.children
+                .push(Process::start(&mut command, &etcd.dir.path().join(format!("{name}.log")))?);
         }
         Ok(etcd)
     }

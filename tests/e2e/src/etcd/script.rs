@@ -51,7 +51,9 @@ impl Etcdctl {
             .output()?;
         let mut lines: Vec<String> = [&output.stdout, &output.stderr]
             .iter()
-            .flat_map(|bytes| String::from_utf8_lossy(bytes).lines().map(str::to_owned).collect::<Vec<_>>())
+            .flat_map(|bytes| {
+                String::from_utf8_lossy(bytes).lines().map(str::to_owned).collect::<Vec<_>>()
+            })
             .map(|line| normalise::line(line.trim_end()))
             // What etcdctl logs repeats the error that it prints, with addresses of memory.
             .filter(|line| !line.is_empty() && !line.starts_with(r#"{"level":"#))
@@ -89,14 +91,18 @@ fn parse(text: &str) -> Vec<Step> {
 /// # Errors
 /// Lists every command with unexpected output.
 pub fn check(client: &Etcdctl, script: &Path) -> Result<()> {
-    let text = std::fs::read_to_string(script).with_context(|| format!("reading {}", script.display()))?;
+    let text =
+        std::fs::read_to_string(script).with_context(|| format!("reading {}", script.display()))?;
     let folder = tempfile::tempdir()?;
     let mut failures = Vec::new();
     for step in parse(&text) {
         let printed = client.run(folder.path(), &step.command)?;
         if printed != step.expected {
             let (printed, expected) = (printed.join("\n"), step.expected.join("\n"));
-            failures.push(format!("line {} $ {}\n{printed}\n--- instead of\n{expected}", step.line, step.command));
+            failures.push(format!(
+                "line {} $ {}\n{printed}\n--- instead of\n{expected}",
+                step.line, step.command
+            ));
         }
     }
     ensure!(failures.is_empty(), "{}:\n{}", client.name, failures.join("\n\n"));
@@ -106,7 +112,9 @@ pub fn check(client: &Etcdctl, script: &Path) -> Result<()> {
 /// A line with the version that Trireme reports in place of that of an etcd 3.4.
 fn with_recorded_version(line: String) -> String {
     match line.split_once("3.4.") {
-        Some((before, after)) => format!("{before}3.7.3{}", after.trim_start_matches(|c: char| c.is_ascii_digit())),
+        Some((before, after)) => {
+            format!("{before}3.7.3{}", after.trim_start_matches(|c: char| c.is_ascii_digit()))
+        }
         None => line,
     }
 }
@@ -116,18 +124,29 @@ fn with_recorded_version(line: String) -> String {
 /// # Errors
 /// Lists every command whose output differs.
 pub fn compare(first: &Etcdctl, second: &Etcdctl, script: &Path) -> Result<()> {
-    let text = std::fs::read_to_string(script).with_context(|| format!("reading {}", script.display()))?;
+    let text =
+        std::fs::read_to_string(script).with_context(|| format!("reading {}", script.display()))?;
     let (one, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let mut failures = Vec::new();
     for step in parse(&text) {
-        let expected: Vec<_> = first.run(one.path(), &step.command)?.into_iter().map(with_recorded_version).collect();
+        let expected: Vec<_> =
+            first.run(one.path(), &step.command)?.into_iter().map(with_recorded_version).collect();
         let printed = second.run(other.path(), &step.command)?;
         if printed != expected {
             let (printed, expected) = (printed.join("\n"), expected.join("\n"));
-            failures.push(format!("line {} $ {}\n{printed}\n--- instead of\n{expected}", step.line, step.command));
+            failures.push(format!(
+                "line {} $ {}\n{printed}\n--- instead of\n{expected}",
+                step.line, step.command
+            ));
         }
     }
-    ensure!(failures.is_empty(), "{} beside {}:\n{}", second.name, first.name, failures.join("\n\n"));
+    ensure!(
+        failures.is_empty(),
+        "{} beside {}:\n{}",
+        second.name,
+        first.name,
+        failures.join("\n\n")
+    );
     Ok(())
 }
 

@@ -10,7 +10,11 @@ use tests_e2e::Cluster;
 use tests_e2e::cluster::binary;
 
 fn trireme(args: &[&str]) -> Output {
-    Command::new(binary()).args(args).env_remove("TRIREME_CONFIG").output().expect("the binary; ./x test builds it")
+    Command::new(binary())
+        .args(args)
+        .env_remove("TRIREME_CONFIG")
+        .output()
+        .expect("the binary; ./x test builds it")
 }
 
 #[track_caller]
@@ -22,7 +26,9 @@ fn ok(args: &[&str]) -> String {
 
 #[test]
 fn completions_and_man_pages_are_generated() {
-    for (shell, expected) in [("bash", "_trireme()"), ("zsh", "#compdef trireme"), ("fish", "complete -c trireme")] {
+    for (shell, expected) in
+        [("bash", "_trireme()"), ("zsh", "#compdef trireme"), ("fish", "complete -c trireme")]
+    {
         assert!(ok(&["completion", shell]).contains(expected), "{shell}");
     }
     let folder = tempfile::tempdir().expect("a folder");
@@ -60,22 +66,40 @@ fn all_errors_of_a_configuration_are_reported_at_once() {
     );
     check(
         &whole,
-        &["m9 is not one of the members", "have the same id", "ca.crt", "apiserver.crt", "peer.crt", "secrets.key"],
+        &[
+            "m9 is not one of the members",
+            "have the same id",
+            "ca.crt",
+            "apiserver.crt",
+            "peer.crt",
+            "secrets.key",
+        ],
     );
 }
 
 #[test]
 fn config_show_names_the_source_of_each_setting() {
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/systemd/server.yaml");
-    let shown = ok(&["config", "show", "server", "--config", example.to_str().expect("UTF-8"), "--name=m2"]);
-    for line in ["name: m2  # flag", "cluster-id: production  # file", "log-json: false  # default"] {
+    let shown = ok(&[
+        "config",
+        "show",
+        "server",
+        "--config",
+        example.to_str().expect("UTF-8"),
+        "--name=m2",
+    ]);
+    for line in ["name: m2  # flag", "cluster-id: production  # file", "log-json: false  # default"]
+    {
         assert!(shown.lines().any(|found| found == line), "{line} is not in\n{shown}");
     }
     // The output is a valid configuration file.
     let folder = tempfile::tempdir().expect("a folder");
     let again = folder.path().join("again.yaml");
     std::fs::write(&again, &shown).expect("written");
-    assert!(ok(&["config", "show", "server", "--config", again.to_str().expect("UTF-8")]).contains("name: m2  # file"));
+    assert!(
+        ok(&["config", "show", "server", "--config", again.to_str().expect("UTF-8")])
+            .contains("name: m2  # file")
+    );
 }
 
 #[test]
@@ -99,8 +123,10 @@ fn systemd_analyze_accepts_the_units() {
             .expect("it runs");
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         // The binary and the users of the units do not exist here.
-        let wrong: Vec<&str> =
-            said.lines().filter(|line| line.contains(unit) && !line.contains("is not executable")).collect();
+        let wrong: Vec<&str> = said
+            .lines()
+            .filter(|line| line.contains(unit) && !line.contains("is not executable"))
+            .collect();
         assert!(wrong.is_empty(), "{wrong:?}");
     }
 }
@@ -114,7 +140,11 @@ async fn top_shows_the_cluster_through_any_member() {
         let address = cluster.api(master).to_string();
         let config = config.to_str().expect("UTF-8");
         let shown = ok(&["top", "--once", "--kubeconfig", config, "--api", &address]);
-        for words in [&format!("leader m{leader}"), "3 of 3 members answer", &format!("seen through m{}", master + 1)] {
+        for words in [
+            &format!("leader m{leader}"),
+            "3 of 3 members answer",
+            &format!("seen through m{}", master + 1),
+        ] {
             assert!(shown.contains(words), "{words:?} is not in\n{shown}");
         }
         assert!(!shown.contains('\x1b'), "no colours in a script's output");
@@ -136,7 +166,8 @@ clusters: [{name: c, cluster: {server: 'https://127.0.0.1:0', certificate-author
 users: [{name: u, user: {client-certificate: admin.crt, client-key: admin.key}}]";
     std::fs::write(&kubeconfig, text).expect("written");
     let directory = tempfile::tempdir().expect("a directory");
-    let export = format!("export --for=kube-apiserver out --tls-dir={}/m1/tls", cluster.dir().display());
+    let export =
+        format!("export --for=kube-apiserver out --tls-dir={}/m1/tls", cluster.dir().display());
     let import = "import --force --output=imported";
     for line in [
         "top --once",

@@ -36,8 +36,12 @@ const DISASTERS: [&str; 2] = ["docs/operate/lost-cluster.md", "docs/operate/stol
 const APART: [&str; 2] = ["docs/operate/backups.md", "docs/reference/etcd.md"];
 /// Pages with blocks marked `systemd`: tests/machines/lifecycle/test_start_pages.py runs those of the start pages, and
 /// tests/machines/migration.py runs those of migrate.md.
-const WITH_SYSTEMD: &[&str] =
-    &["README.md", "docs/operate/migrate.md", "docs/start/one-machine.md", "docs/start/three-machines.md"];
+const WITH_SYSTEMD: &[&str] = &[
+    "README.md",
+    "docs/operate/migrate.md",
+    "docs/start/one-machine.md",
+    "docs/start/three-machines.md",
+];
 /// Pages whose blocks marked `systemd` are run by tests/machines/lifecycle/test_repairs.py.
 const REPAIRS: [&str; 3] =
     ["docs/operate/certificates.md", "docs/operate/membership.md", "docs/operate/reconfigure.md"];
@@ -45,14 +49,16 @@ const REPAIRS: [&str; 3] =
 const RUNBOOKS: [&str; 3] =
     ["docs/operate/lost-master.md", "docs/operate/lost-quorum.md", "docs/operate/full-store.md"];
 /// Pages whose blocks marked `docker` are run by tests/compose.
-const WITH_DOCKER: &[&str] = &["README.md", "docs/operate/compose.md", "docs/start/chaos.md", "docs/start/compose.md"];
+const WITH_DOCKER: &[&str] =
+    &["README.md", "docs/operate/compose.md", "docs/start/chaos.md", "docs/start/compose.md"];
 /// Folders of the clusters that the pages start.
 const CLUSTERS: [&str; 3] = [".trireme", "store", ".restored"];
 
 /// The blocks of commands that need neither a cluster of their own nor containers.
 fn blocks(page: &str) -> Vec<Block> {
     let is_ordinary = |block: &Block| {
-        block.language == "sh" && !["apart", "docker", "containers", "systemd"].iter().any(|need| block.needs(need))
+        block.language == "sh"
+            && !["apart", "docker", "containers", "systemd"].iter().any(|need| block.needs(need))
     };
     pages::blocks(page).into_iter().filter(is_ordinary).collect()
 }
@@ -68,7 +74,9 @@ fn has(need: &str) -> bool {
         "python3-kubernetes" => "python3 -c 'import kubernetes'".to_owned(),
         // client-go takes minutes to compile.
         "trireme-test-go" => "command -v go && [ -n \"${TRIREME_TEST_GO:-}\" ]".to_owned(),
-        "trireme-test-clients" => "command -v npm && command -v mvn && [ -n \"${TRIREME_TEST_CLIENTS:-}\" ]".to_owned(),
+        "trireme-test-clients" => {
+            "command -v npm && command -v mvn && [ -n \"${TRIREME_TEST_CLIENTS:-}\" ]".to_owned()
+        }
         program => format!("command -v {program}"),
     };
     let output = Command::new("sh").args(["-c", &asked]).env("PATH", path_and_peers()).output();
@@ -97,7 +105,8 @@ impl WorkingFolder {
              *) exec target/release/trireme local \"$@\";;\nesac\n"
         );
         std::fs::write(at("x"), script).expect("written");
-        std::fs::set_permissions(at("x"), std::fs::Permissions::from_mode(0o755)).expect("executable");
+        std::fs::set_permissions(at("x"), std::fs::Permissions::from_mode(0o755))
+            .expect("executable");
         Self { folder }
     }
 
@@ -112,7 +121,11 @@ impl WorkingFolder {
             let tools = block.needs.iter().map(String::as_str).filter(|need| *need != "apart");
             let missing: Vec<&str> = tools.filter(|need| !has(need)).collect();
             if !missing.is_empty() {
-                tests_skip::skip(format_args!("{page}:{} needs {}", block.line, missing.join(", ")));
+                tests_skip::skip(format_args!(
+                    "{page}:{} needs {}",
+                    block.line,
+                    missing.join(", ")
+                ));
                 continue;
             }
             script.push_str(&format!(
@@ -133,7 +146,9 @@ impl WorkingFolder {
             command.env("KUBECONFIG", kubeconfig);
         }
         let output = command.output().expect("bash");
-        let said = [output.stdout, output.stderr].map(|part| String::from_utf8_lossy(&part).into_owned()).concat();
+        let said = [output.stdout, output.stderr]
+            .map(|part| String::from_utf8_lossy(&part).into_owned())
+            .concat();
         assert!(output.status.success(), "{said}");
     }
 }
@@ -145,7 +160,11 @@ impl Drop for WorkingFolder {
             let cluster = self.path(name);
             if cluster.exists() && !cluster.is_symlink() {
                 // It may not run, and the test's result is known already.
-                let _ = Command::new(binary()).args(["local", "--dir"]).arg(cluster).arg("down").output();
+                let _ = Command::new(binary())
+                    .args(["local", "--dir"])
+                    .arg(cluster)
+                    .arg("down")
+                    .output();
             }
         }
     }
@@ -184,14 +203,22 @@ fn commands_for_further_clusters_work() {
         let ports = [Ports::claim(), Ports::claim()];
         let [first, second] = ports.each_ref().map(Ports::base);
         let working = WorkingFolder::new(Some(first));
-        let mut apart: Vec<Block> = pages::blocks(page).into_iter().filter(|block| block.needs("apart")).collect();
+        let mut apart: Vec<Block> =
+            pages::blocks(page).into_iter().filter(|block| block.needs("apart")).collect();
         assert!(!apart.is_empty(), "the blocks of {page} are found");
         for block in &mut apart {
             for offset in [0, 20, 21, 22] {
-                block.text = block.text.replace(&(7000 + offset).to_string(), &(second + offset).to_string());
+                block.text = block
+                    .text
+                    .replace(&(7000 + offset).to_string(), &(second + offset).to_string());
             }
         }
-        let up = Block { line: 0, language: "sh".to_owned(), needs: Vec::new(), text: "./x up\n".to_owned() };
+        let up = Block {
+            line: 0,
+            language: "sh".to_owned(),
+            needs: Vec::new(),
+            text: "./x up\n".to_owned(),
+        };
         apart.insert(0, up);
         working.run(page, &apart, None);
     }
@@ -213,14 +240,23 @@ fn docs_commands_work() {
 /// Every block of commands is run by a test here, and no block of `text` holds commands.
 #[test]
 fn every_command_block_is_run_by_a_test() {
-    let known = ["curl", "helm", "grpcurl", "python3-kubernetes", "trireme-test-go", "trireme-test-clients", "etcdctl"];
+    let known = [
+        "curl",
+        "helm",
+        "grpcurl",
+        "python3-kubernetes",
+        "trireme-test-go",
+        "trireme-test-clients",
+        "etcdctl",
+    ];
     for page in pages::all() {
         for block in pages::blocks(&page) {
             let at = format!("{page}:{}", block.line);
             match block.language.as_str() {
                 "sh" => {
-                    let runs = FROM_THE_START.iter().chain(WITH_A_CLUSTER).any(|known| page == *known)
-                        || ["docker", "systemd"].iter().any(|need| block.needs(need));
+                    let runs =
+                        FROM_THE_START.iter().chain(WITH_A_CLUSTER).any(|known| page == *known)
+                            || ["docker", "systemd"].iter().any(|need| block.needs(need));
                     // operations/administration/undo.rs runs this page, and compares its output.
                     let runs = runs || page == "docs/operate/wrong-deletion.md";
                     // tests/store/import runs this page beside a stock control plane.
@@ -238,20 +274,33 @@ fn every_command_block_is_run_by_a_test() {
                             "systemd" if page == "docs/operate/volume-backups.md" => true,
                             // tests/machines/shop.py runs these.
                             "systemd" if page == "docs/start/application.md" => true,
-                            "systemd" => WITH_SYSTEMD.iter().chain(&REPAIRS).any(|known| page == *known),
+                            "systemd" => {
+                                WITH_SYSTEMD.iter().chain(&REPAIRS).any(|known| page == *known)
+                            }
                             need => known.contains(&need),
                         };
                         assert!(is_run, "{at}: no test runs what needs {need}");
                     }
                 }
                 "text" | "yaml" | "toml" | "json" => {
-                    let commands =
-                        ["$ ", "./x ", "trireme ", "kubectl ", "docker ", "docker-compose ", "cargo ", "etcdctl "];
-                    let is_command = |line: &&str| commands.iter().any(|command| line.starts_with(command));
+                    let commands = [
+                        "$ ",
+                        "./x ",
+                        "trireme ",
+                        "kubectl ",
+                        "docker ",
+                        "docker-compose ",
+                        "cargo ",
+                        "etcdctl ",
+                    ];
+                    let is_command =
+                        |line: &&str| commands.iter().any(|command| line.starts_with(command));
                     let command = block.text.lines().find(is_command);
                     assert!(command.is_none(), "{at}: a command that no test runs: {command:?}");
                 }
-                other => panic!("{at}: a block is `sh`, `text`, `yaml`, `toml` or `json`, not {other:?}"),
+                other => {
+                    panic!("{at}: a block is `sh`, `text`, `yaml`, `toml` or `json`, not {other:?}")
+                }
             }
         }
     }

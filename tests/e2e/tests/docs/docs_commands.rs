@@ -19,14 +19,17 @@ fn program_of(command: &str, first: Option<&str>) -> Option<(PathBuf, Vec<String
     match command {
         // Scripts in Python.
         "compose" | "machines" | "vm" => None,
-        "bench" | "chaos" if matches!(first, Some("node" | "nodes" | "release" | "service")) => None,
+        "bench" | "chaos" if matches!(first, Some("node" | "nodes" | "release" | "service")) => {
+            None
+        }
         // A program in Go.
         "bench" if matches!(first, Some("figures" | "soak")) => None,
         "bench" => Some((beside("tests-bench"), Vec::new())),
         "chaos" => Some((beside("chaos"), Vec::new())),
         "sim" | "sweep" => Some((beside(command), Vec::new())),
-        "build" | "test" | "verify" | "fix" | "planted" | "fuzz" | "charts" | "image" | "conformance" | "cargo"
-        | "vendor" | "release" | "nightly" | "rig" | "ctrldiff" | "kubediff" | "etcd" | "clients" | "help" => None,
+        "build" | "test" | "verify" | "fix" | "planted" | "fuzz" | "charts" | "image"
+        | "conformance" | "cargo" | "vendor" | "release" | "nightly" | "rig" | "ctrldiff"
+        | "kubediff" | "etcd" | "clients" | "help" => None,
         local => Some((binary(), vec!["local".to_owned(), local.to_owned()])),
     }
 }
@@ -65,12 +68,21 @@ fn check(at: &str, line: &str) {
     match program.as_str() {
         "./x" => {
             let Some(command) = words.first().cloned() else { return };
-            assert!(script.contains(&format!("cmd_{command}()")), "{at}: there is no ./x {command}");
+            assert!(
+                script.contains(&format!("cmd_{command}()")),
+                "{at}: there is no ./x {command}"
+            );
             // `./x chaos` would run what follows.
-            words.truncate(words.iter().position(|word| command == "chaos" && word == "--").unwrap_or(words.len()));
+            words.truncate(
+                words
+                    .iter()
+                    .position(|word| command == "chaos" && word == "--")
+                    .unwrap_or(words.len()),
+            );
             // The script takes this option for itself.
             words.retain(|word| command != "up" || word != "--dev");
-            if let Some((program, before)) = program_of(&command, words.get(1).map(String::as_str)) {
+            if let Some((program, before)) = program_of(&command, words.get(1).map(String::as_str))
+            {
                 check_help(at, &program, &[before, words[1..].to_vec()].concat());
             }
         }
@@ -79,7 +91,8 @@ fn check(at: &str, line: &str) {
             let after = |flag: &str| words.iter().skip_while(|word| *word != flag).nth(1);
             if let (Some(package), Some(test)) = (after("-p"), after("--test")) {
                 let package = root().join(package.replacen('-', "/", 1));
-                let manifest = std::fs::read_to_string(package.join("Cargo.toml")).unwrap_or_default();
+                let manifest =
+                    std::fs::read_to_string(package.join("Cargo.toml")).unwrap_or_default();
                 let is_listed = manifest.contains(&format!("[[test]]\nname = \"{test}\"\n"));
                 let exists = is_listed || package.join(format!("tests/{test}.rs")).exists();
                 assert!(exists, "{at}: there is no test {test} in {}", package.display());
@@ -118,7 +131,9 @@ fn options() -> BTreeSet<String> {
     for page in std::fs::read_dir(folder.path()).expect("pages").flatten() {
         let text = std::fs::read_to_string(page.path()).expect("a page").replace("\\-", "-");
         let dashes = text.match_indices("--").map(|(at, _)| &text[at..]);
-        let name = |rest: &str| rest.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '-').collect::<String>();
+        let name = |rest: &str| {
+            rest.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '-').collect::<String>()
+        };
         options.extend(dashes.map(name));
     }
     options
@@ -128,7 +143,8 @@ fn options() -> BTreeSet<String> {
 fn every_option_in_the_text_exists() {
     let options = options();
     // Decisions and CONTRIBUTING name options of other programs.
-    let manual = written_pages().filter(|page| page.starts_with("docs/") && !page.contains("decisions/"));
+    let manual =
+        written_pages().filter(|page| page.starts_with("docs/") && !page.contains("decisions/"));
     let of_others = ["docs/internals/faults.md", "docs/internals/performance.md"];
     for page in manual.filter(|page| !of_others.contains(&page.as_str())) {
         for (line, words) in pages::spans(&page) {

@@ -23,7 +23,8 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 /// Runs a command in the cluster's folder.
 fn trireme(cluster: &Cluster, line: &str) -> Result<String> {
-    let output = Command::new(binary()).args(line.split(' ')).current_dir(cluster.dir()).output()?;
+    let output =
+        Command::new(binary()).args(line.split(' ')).current_dir(cluster.dir()).output()?;
     ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)
 }
@@ -34,7 +35,12 @@ async fn code(cluster: &Cluster, token: &str, path: &str) -> Result<u16> {
 }
 
 /// Creates an object, and waits until a controller has given it a field.
-async fn completed(admin: &Client, collection: &str, object: &Value, pointer: &str) -> Result<Value> {
+async fn completed(
+    admin: &Client,
+    collection: &str,
+    object: &Value,
+    pointer: &str,
+) -> Result<Value> {
     let created = admin.post(collection, object).await?.success()?;
     let name = created["metadata"]["name"].as_str().context("a name")?;
     let mut watch = admin.watch(&format!("{collection}/{name}?watch=true")).await?;
@@ -47,7 +53,8 @@ async fn completed(admin: &Client, collection: &str, object: &Value, pointer: &s
 }
 
 async fn token_in_secret(cluster: &Cluster, name: &str) -> Result<String> {
-    let metadata = json!({"name": name, "annotations": {"kubernetes.io/service-account.name": "default"}});
+    let metadata =
+        json!({"name": name, "annotations": {"kubernetes.io/service-account.name": "default"}});
     let secret = json!({"metadata": metadata, "type": "kubernetes.io/service-account-token"});
     let token = completed(&cluster.client(0).await?, SECRETS, &secret, "/data/token").await?;
     Ok(String::from_utf8(STANDARD.decode(token.as_str().context("a token")?)?)?)
@@ -79,25 +86,34 @@ async fn flags_and_an_aggregated_role_let_a_user_in_on_record() -> Result<()> {
         "--audit-log-path={dir}/audit",
     ])?;
     for path in [SECRETS, "/metrics"] {
-        assert_eq!([code(&cluster, "open-sesame", path).await?, code(&cluster, "wrong", path).await?], [403, 401]);
+        assert_eq!(
+            [code(&cluster, "open-sesame", path).await?, code(&cluster, "wrong", path).await?],
+            [403, 401]
+        );
     }
-    let event: Value = serde_json::from_str(fs::read_to_string(at("m1/audit"))?.lines().nth(1).context("two events")?)?;
+    let event: Value = serde_json::from_str(
+        fs::read_to_string(at("m1/audit"))?.lines().nth(1).context("two events")?,
+    )?;
     assert_eq!(
         json!([event["requestURI"], event["responseStatus"]["code"], event["sourceIPs"]]),
         json!([SECRETS, 403, ["127.0.0.1"]])
     );
 
     let (admin, roles) = (cluster.client(0).await?, format!("{RBAC}/clusterroles"));
-    let (labels, rule) = (json!({"part-of": "sum"}), json!({"verbs": ["get"], "nonResourceURLs": ["/metrics"]}));
-    admin.post(&roles, &json!({"metadata": {"name": "part", "labels": labels}, "rules": [rule]})).await?.ok()?;
-    let sum =
-        json!({"metadata": {"name": "sum"}, "aggregationRule": {"clusterRoleSelectors": [{"matchLabels": labels}]}});
+    let (labels, rule) =
+        (json!({"part-of": "sum"}), json!({"verbs": ["get"], "nonResourceURLs": ["/metrics"]}));
+    admin
+        .post(&roles, &json!({"metadata": {"name": "part", "labels": labels}, "rules": [rule]}))
+        .await?
+        .ok()?;
+    let sum = json!({"metadata": {"name": "sum"}, "aggregationRule": {"clusterRoleSelectors": [{"matchLabels": labels}]}});
     assert_eq!(completed(&admin, &roles, &sum, "/rules/0").await?, rule);
     bind_jane(&admin, "sum").await?;
     assert_eq!(code(&cluster, "open-sesame", "/metrics").await?, 200);
 
     trireme(&cluster, "certs issue --authority=other --admin=stranger")?;
-    let stranger = Credentials::read(&at("ca.crt"), &at("stranger/admin.crt"), &at("stranger/admin.key"))?;
+    let stranger =
+        Credentials::read(&at("ca.crt"), &at("stranger/admin.crt"), &at("stranger/admin.key"))?;
     assert_eq!(Client::connect(cluster.api(0), &stranger).await?.get(SECRETS).await?.status, 401);
     Ok(())
 }
@@ -106,7 +122,13 @@ async fn flags_and_an_aggregated_role_let_a_user_in_on_record() -> Result<()> {
 async fn a_rotation_keeps_secrets_and_ends_old_tokens() -> Result<()> {
     let cluster = Cluster::up(1, 0)?;
     let keys = |step: &str| {
-        trireme(&cluster, &format!("keys {step} --kubeconfig=kubeconfig --api={} m1/tls/secrets.key", cluster.api(0)))
+        trireme(
+            &cluster,
+            &format!(
+                "keys {step} --kubeconfig=kubeconfig --api={} m1/tls/secrets.key",
+                cluster.api(0)
+            ),
+        )
     };
     let restart = || cluster.local(&["stop", "m1"]).and_then(|_| cluster.start("m1"));
     let large = async || cluster.client(0).await?.get(&format!("{SECRETS}/large")).await?.success();
@@ -126,7 +148,10 @@ async fn a_rotation_keeps_secrets_and_ends_old_tokens() -> Result<()> {
     keys("retire")?;
     restart()?;
 
-    assert_eq!([code(&cluster, &old, "/api").await?, code(&cluster, &new, "/api").await?], [401, 200]);
+    assert_eq!(
+        [code(&cluster, &old, "/api").await?, code(&cluster, &new, "/api").await?],
+        [401, 200]
+    );
     let after = large().await?;
     assert!(after["data"] == before["data"]);
     assert_ne!(after["metadata"]["resourceVersion"], before["metadata"]["resourceVersion"]);
@@ -135,7 +160,8 @@ async fn a_rotation_keeps_secrets_and_ends_old_tokens() -> Result<()> {
 
 fn grpc_client(cluster: &Cluster, pair: &Path) -> Result<api_client::Client> {
     let read = |path: &Path| fs::read_to_string(cluster.dir().join(path));
-    let (cert_pem, key_pem) = (read(&pair.with_extension("crt"))?, read(&pair.with_extension("key"))?);
+    let (cert_pem, key_pem) =
+        (read(&pair.with_extension("crt"))?, read(&pair.with_extension("key"))?);
     let tls = Some(api_client::Tls { ca_pem: read("ca.crt".as_ref())?, cert_pem, key_pem });
     let masters = (0..cluster.masters()).map(|index| cluster.api(index).to_string()).collect();
     Ok(api_client::Client::new(&api_client::Options { masters, tls, deadline: LIMIT })?)
@@ -152,9 +178,14 @@ async fn define_widgets(admin: &Client) -> Result<()> {
         "group": "example.com", "scope": "Cluster", "names": {"kind": "Widget", "plural": "widgets"},
         "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}],
     }});
-    completed(admin, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &definition, "/status/conditions/1")
-        .await
-        .map(drop)
+    completed(
+        admin,
+        "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
+        &definition,
+        "/status/conditions/1",
+    )
+    .await
+    .map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -164,14 +195,22 @@ async fn grpc_serves_custom_objects_by_rbac_while_leaders_die() -> Result<()> {
     let (admin, jane) = (cluster.client(0).await?, grpc_client(&cluster, "jane/jane".as_ref())?);
     define_widgets(&admin).await?;
     let write = |json| v1::WriteObjectRequest { target: widget("w"), json, options: None };
-    let new = write(r#"{"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "w"}, "x": 1}"#.into());
-    assert_eq!(jane.create_object(new.clone()).await.unwrap_err().code(), Some(Code::PermissionDenied));
+    let new = write(
+        r#"{"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "w"}, "x": 1}"#
+            .into(),
+    );
+    assert_eq!(
+        jane.create_object(new.clone()).await.unwrap_err().code(),
+        Some(Code::PermissionDenied)
+    );
     bind_jane(&admin, "cluster-admin").await?;
     let created = jane.create_object(new.clone()).await?;
     assert_eq!(created.warnings, ["unknown field \"x\""]);
     assert_eq!(jane.create_object(new).await.unwrap_err().code(), Some(Code::AlreadyExists));
 
-    let list = jane.list_objects(v1::ListObjectsRequest { target: widget(""), ..Default::default() }).await?;
+    let list = jane
+        .list_objects(v1::ListObjectsRequest { target: widget(""), ..Default::default() })
+        .await?;
     assert_eq!(list.items[0].json, created.json);
     let mut watch = jane.watch_objects(v1::WatchObjectsRequest {
         target: widget(""),
@@ -199,11 +238,19 @@ async fn grpc_serves_custom_objects_by_rbac_while_leaders_die() -> Result<()> {
     // A read leaves a dead connection behind, which a write may not.
     let get = v1::GetObjectRequest { target: widget("w"), ..Default::default() };
     jane.get_object(get.clone()).await?;
-    assert_eq!(jane.update_object(write(created.json)).await.unwrap_err().code(), Some(Code::Aborted));
-    let delete = |name| jane.delete_object(v1::DeleteObjectRequest { target: widget(name), ..Default::default() });
+    assert_eq!(
+        jane.update_object(write(created.json)).await.unwrap_err().code(),
+        Some(Code::Aborted)
+    );
+    let delete = |name| {
+        jane.delete_object(v1::DeleteObjectRequest { target: widget(name), ..Default::default() })
+    };
     assert_eq!(delete("").await.unwrap_err().code(), Some(Code::InvalidArgument));
     delete("w").await?;
-    assert_eq!(tokio::time::timeout(LIMIT, watch.next()).await??.r#type(), v1::object_event::Type::Deleted);
+    assert_eq!(
+        tokio::time::timeout(LIMIT, watch.next()).await??.r#type(),
+        v1::object_event::Type::Deleted
+    );
     assert_eq!(jane.get_object(get).await.unwrap_err().code(), Some(Code::NotFound));
     Ok(())
 }
@@ -223,7 +270,10 @@ fn another_site_writes_by_no_path() -> Result<()> {
         ("GET", "/api/v1/namespaces", "cross-site", "200"),
     ] {
         let output = Command::new("curl")
-            .args("-s -o /dev/null -w %{http_code} --cacert ca.crt --cert admin.crt --key admin.key".split(' '))
+            .args(
+                "-s -o /dev/null -w %{http_code} --cacert ca.crt --cert admin.crt --key admin.key"
+                    .split(' '),
+            )
             .args([
                 "-X",
                 method,

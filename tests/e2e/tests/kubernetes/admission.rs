@@ -52,7 +52,9 @@ async fn create_secrets(client: Client) {
 async fn observe(cluster: &Cluster, client: &Client, from: &str, leader: usize) -> Result<()> {
     let mut watch = client.watch(&format!("{SECRETS}?watch=true&resourceVersion={from}")).await?;
     let (mut alive, mut created) = (Vec::new(), 0);
-    while let Some(event) = timeout(TIMEOUT, watch.next()).await.with_context(|| format!("stuck at {alive:?}"))?? {
+    while let Some(event) =
+        timeout(TIMEOUT, watch.next()).await.with_context(|| format!("stuck at {alive:?}"))??
+    {
         let name = event["object"]["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         if event["type"] == "DELETED" {
             alive.retain(|other| *other != name);
@@ -82,7 +84,10 @@ async fn a_quota_is_exact_across_masters_and_a_failover() -> Result<()> {
     let leader = cluster.leader().await?;
     let survivor = cluster.client((leader + 1) % 3).await?;
     let (quota, places) = (format!("{QUOTAS}/few"), PLACES.to_string());
-    survivor.post(QUOTAS, &json!({"metadata": {"name": "few"}, "spec": {"hard": {"secrets": places}}})).await?.ok()?;
+    survivor
+        .post(QUOTAS, &json!({"metadata": {"name": "few"}, "spec": {"hard": {"secrets": places}}}))
+        .await?
+        .ok()?;
     let mut writers = Vec::new();
     for index in 0..WRITERS {
         let client = cluster.client(index % 3).await?;
@@ -95,26 +100,44 @@ async fn a_quota_is_exact_across_masters_and_a_failover() -> Result<()> {
         outcome = observe(&cluster, &survivor, from, leader) => outcome?,
         _ = join_all(writers) => anyhow::bail!("all writers have lost their connections"),
     }
-    wait_for(&survivor, &quota, |quota| quota["status"]["used"]["secrets"] == places).await.map(drop)
+    wait_for(&survivor, &quota, |quota| quota["status"]["used"]["secrets"] == places)
+        .await
+        .map(drop)
 }
 
 /// Sends a request for a new key `user.key`, and returns its path.
-async fn request_certificate(cluster: &Cluster, client: &Client, signer: &str, subject: &str) -> Result<String> {
+async fn request_certificate(
+    cluster: &Cluster,
+    client: &Client,
+    signer: &str,
+    subject: &str,
+) -> Result<String> {
     let mut openssl = Command::new("openssl");
     openssl.args(["req", "-new", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]);
     openssl.args(["-keyout", "user.key", "-subj", subject]);
     let request = STANDARD.encode(openssl.current_dir(cluster.dir()).output()?.stdout);
     let spec = json!({"request": request, "signerName": signer, "usages": ["digital signature", "client auth"]});
-    let created = client.post(REQUESTS, &json!({"metadata": {"generateName": "r-"}, "spec": spec})).await?.success()?;
+    let created = client
+        .post(REQUESTS, &json!({"metadata": {"generateName": "r-"}, "spec": spec}))
+        .await?
+        .success()?;
     Ok(format!("{REQUESTS}/{}", created["metadata"]["name"].as_str().unwrap_or_default()))
 }
 
 /// Waits for the certificate of a request, and connects with it.
 async fn connect_with(cluster: &Cluster, client: &Client, path: &str) -> Result<Client> {
-    let issued = wait_for(client, path, |request| request["status"]["certificate"].is_string()).await?;
+    let issued =
+        wait_for(client, path, |request| request["status"]["certificate"].is_string()).await?;
     let file = |name| cluster.dir().join(name);
-    std::fs::write(file("user.crt"), STANDARD.decode(issued["status"]["certificate"].as_str().unwrap_or_default())?)?;
-    Client::connect(cluster.api(0), &Credentials::read(&file("ca.crt"), &file("user.crt"), &file("user.key"))?).await
+    std::fs::write(
+        file("user.crt"),
+        STANDARD.decode(issued["status"]["certificate"].as_str().unwrap_or_default())?,
+    )?;
+    Client::connect(
+        cluster.api(0),
+        &Credentials::read(&file("ca.crt"), &file("user.crt"), &file("user.key"))?,
+    )
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -134,24 +157,34 @@ async fn signed_requests_authenticate_users_and_nodes() -> Result<()> {
     let path = request_certificate(&cluster, &admin, USERS, "/CN=ann/O=dev/O=ops").await?;
     admin.merge(&format!("{path}/approval"), &approval).await?.ok()?;
     let ann = connect_with(&cluster, &admin, &path).await?;
-    let review = ann.post("/apis/authentication.k8s.io/v1/selfsubjectreviews", &json!({})).await?.success()?;
-    assert_eq!(review["status"]["userInfo"]["groups"], json!(["dev", "ops", "system:authenticated"]));
+    let review = ann
+        .post("/apis/authentication.k8s.io/v1/selfsubjectreviews", &json!({}))
+        .await?
+        .success()?;
+    assert_eq!(
+        review["status"]["userInfo"]["groups"],
+        json!(["dev", "ops", "system:authenticated"])
+    );
 
-    let refusal = request_certificate(&cluster, &admin, USERS, "/CN=ann/O=system:masters").await.unwrap_err();
+    let refusal =
+        request_certificate(&cluster, &admin, USERS, "/CN=ann/O=system:masters").await.unwrap_err();
     assert!(refusal.to_string().contains("group is not allowed"), "{refusal}");
     let path = request_certificate(&cluster, &admin, USERS, "/CN=m9/O=trireme:masters").await?;
     admin.merge(&format!("{path}/approval"), &approval).await?.ok()?;
-    wait_for(&admin, &path, |request| request["status"]["conditions"][1]["type"] == "Failed").await?;
+    wait_for(&admin, &path, |request| request["status"]["conditions"][1]["type"] == "Failed")
+        .await?;
 
-    let path = request_certificate(&cluster, &admin, NODES, "/CN=system:node:a/O=system:nodes").await?;
+    let path =
+        request_certificate(&cluster, &admin, NODES, "/CN=system:node:a/O=system:nodes").await?;
     let node = connect_with(&cluster, &admin, &path).await?;
-    let refusal = request_certificate(&cluster, &node, NODES, "/CN=system:node:b/O=system:nodes").await.unwrap_err();
+    let refusal = request_certificate(&cluster, &node, NODES, "/CN=system:node:b/O=system:nodes")
+        .await
+        .unwrap_err();
     assert!(refusal.to_string().contains("CN=system:node:a"), "{refusal}");
 
     // A user who may send requests gets no approval for a node; the renewal after it gets one.
     let rbac = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
-    let role =
-        json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "system:node-bootstrapper"});
+    let role = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "system:node-bootstrapper"});
     admin
         .post(
             rbac,
@@ -159,8 +192,10 @@ async fn signed_requests_authenticate_users_and_nodes() -> Result<()> {
         )
         .await?
         .ok()?;
-    let unapproved = request_certificate(&cluster, &ann, NODES, "/CN=system:node:a/O=system:nodes").await?;
-    let renewal = request_certificate(&cluster, &node, NODES, "/CN=system:node:a/O=system:nodes").await?;
+    let unapproved =
+        request_certificate(&cluster, &ann, NODES, "/CN=system:node:a/O=system:nodes").await?;
+    let renewal =
+        request_certificate(&cluster, &node, NODES, "/CN=system:node:a/O=system:nodes").await?;
     connect_with(&cluster, &node, &renewal).await?;
     assert_eq!(admin.get(&unapproved).await?.success()?["status"], json!({}));
     Ok(())

@@ -28,7 +28,11 @@ impl Helm<'_> {
             .env("KUBECONFIG", self.cluster.dir().join("kubeconfig"))
             .output()?;
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        ensure!(output.status.success(), "helm {args:?}: {said}{}", String::from_utf8_lossy(&output.stderr));
+        ensure!(
+            output.status.success(),
+            "helm {args:?}: {said}{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         Ok(said)
     }
 
@@ -36,7 +40,10 @@ impl Helm<'_> {
     fn history(&self, release: &str) -> Result<Vec<String>> {
         let history: Value = serde_json::from_str(&self.run(&["history", release, "-o", "json"])?)?;
         let revisions = history.as_array().context("a list")?;
-        Ok(revisions.iter().map(|revision| revision["status"].as_str().unwrap_or_default().to_owned()).collect())
+        Ok(revisions
+            .iter()
+            .map(|revision| revision["status"].as_str().unwrap_or_default().to_owned())
+            .collect())
     }
 }
 
@@ -68,7 +75,14 @@ async fn helm_upgrades_and_rolls_back_a_chart_during_failover() -> Result<()> {
 
     helm.run(&["uninstall", "web", "--wait"])?;
     // Helm waits for its own objects. Their ReplicaSets and pods go after them.
-    let list = ["get", "all,serviceaccounts,secrets", "-l", "app.kubernetes.io/instance=web", "-o", "name"];
+    let list = [
+        "get",
+        "all,serviceaccounts,secrets",
+        "-l",
+        "app.kubernetes.io/instance=web",
+        "-o",
+        "name",
+    ];
     let begun = Instant::now();
     loop {
         let left = cluster.kubectl(&list)?;

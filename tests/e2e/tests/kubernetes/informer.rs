@@ -14,7 +14,8 @@ const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 /// Builds the informer; `None` is a skip.
 fn informer(folder: &Path) -> Option<PathBuf> {
-    let (module, program) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/go"), folder.join("informer"));
+    let (module, program) =
+        (Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/go"), folder.join("informer"));
     tests_e2e::go::build(&module, ".", &program).then_some(program)
 }
 
@@ -52,7 +53,11 @@ impl Informer {
     async fn wait_for(&self, line: &str) {
         let begun = Instant::now();
         while !self.printed().iter().any(|printed| printed == line) {
-            assert!(begun.elapsed() < Duration::from_secs(60), "no {line:?} in {:#?}", self.printed());
+            assert!(
+                begun.elapsed() < Duration::from_secs(60),
+                "no {line:?} in {:#?}",
+                self.printed()
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -69,7 +74,8 @@ impl Drop for Informer {
 async fn write(client: &Client, n: usize) {
     let map = json!({"metadata": {"name": format!("map-{n}")}, "data": {"n": n.to_string()}});
     client.post(MAPS, &map).await.expect("an answer").success().expect("a map");
-    let counted = client.merge(&format!("{MAPS}/counter"), &json!({"data": {"n": n.to_string()}})).await;
+    let counted =
+        client.merge(&format!("{MAPS}/counter"), &json!({"data": {"n": n.to_string()}})).await;
     counted.expect("an answer").success().expect("a count");
 }
 
@@ -79,7 +85,12 @@ async fn informer_misses_no_event_while_each_master_is_killed() {
     let Some(program) = informer(folder.path()) else { return };
     let cluster = Cluster::up(3, 0).expect("a cluster");
     let first = cluster.client(0).await.expect("a client");
-    first.post(MAPS, &json!({"metadata": {"name": "counter"}})).await.expect("an answer").success().expect("a counter");
+    first
+        .post(MAPS, &json!({"metadata": {"name": "counter"}}))
+        .await
+        .expect("an answer")
+        .success()
+        .expect("a counter");
     let informer = Informer::start(&program, &cluster);
     informer.wait_for("SYNCED").await;
     let mut written = 0;
@@ -99,7 +110,8 @@ async fn informer_misses_no_event_while_each_master_is_killed() {
     let of = |what: &str| -> Vec<String> {
         printed.iter().filter_map(|line| line.strip_prefix(what)).map(str::to_owned).collect()
     };
-    let counted: Vec<usize> = of("MODIFIED counter ").iter().map(|n| n.parse().expect("a number")).collect();
+    let counted: Vec<usize> =
+        of("MODIFIED counter ").iter().map(|n| n.parse().expect("a number")).collect();
     assert_eq!(counted, (1..=written).collect::<Vec<_>>(), "every change, once and in order");
     let mut added: BTreeMap<String, usize> = BTreeMap::new();
     for name in of("ADDED map-") {

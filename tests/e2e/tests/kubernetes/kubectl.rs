@@ -28,7 +28,11 @@ fn ok(cluster: &Cluster, args: &[&str]) -> String {
 fn refused(cluster: &Cluster, args: &[&str], message: &str) {
     let output = cluster.kubectl(args).expect("kubectl runs");
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && said.contains(message), "kubectl {}: {said}", args.join(" "));
+    assert!(
+        !output.status.success() && said.contains(message),
+        "kubectl {}: {said}",
+        args.join(" ")
+    );
 }
 
 /// Waits until a kubectl command prints `wanted`.
@@ -40,7 +44,11 @@ fn eventually(cluster: &Cluster, args: &[&str], wanted: &str) {
         if printed.trim() == wanted {
             return;
         }
-        assert!(begun.elapsed() < Duration::from_secs(30), "kubectl {}: {printed:?}, not {wanted:?}", args.join(" "));
+        assert!(
+            begun.elapsed() < Duration::from_secs(30),
+            "kubectl {}: {printed:?}, not {wanted:?}",
+            args.join(" ")
+        );
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -78,7 +86,12 @@ async fn deployment_scales_and_rolls_after_leader_is_killed() {
     let cluster = Cluster::up(3, 5).expect("a cluster");
     eventually(
         &cluster,
-        &["get", "nodes", "-o", "jsonpath={range .items[*]}{.status.conditions[?(@.type=='Ready')].status}{' '}{end}"],
+        &[
+            "get",
+            "nodes",
+            "-o",
+            "jsonpath={range .items[*]}{.status.conditions[?(@.type=='Ready')].status}{' '}{end}",
+        ],
         "True True True True True",
     );
     let web = manifest(&cluster, "web.yaml", WEB);
@@ -125,7 +138,11 @@ async fn deployment_scales_and_rolls_after_leader_is_killed() {
     );
 
     ok(&cluster, &["delete", "-f", &web, "--timeout=60s"]);
-    eventually(&cluster, &["get", "pods,replicasets,endpointslices", "-l", "app=web", "-o", "name"], "");
+    eventually(
+        &cluster,
+        &["get", "pods,replicasets,endpointslices", "-l", "app=web", "-o", "name"],
+        "",
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -157,7 +174,10 @@ async fn kubectl_works_as_with_kubernetes() {
     assert!(ok(&cluster, &["explain", "deployment.spec.strategy"]).contains("rollingUpdate"));
     let review = r#"{"apiVersion":"authorization.k8s.io/v1","kind":"SelfSubjectAccessReview","spec":{"resourceAttributes":{"verb":"create","resource":"pods"}}}"#;
     let reviews = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
-    let answer = ok(&cluster, &["create", "--raw", reviews, "-f", &manifest(&cluster, "review.json", review)]);
+    let answer = ok(
+        &cluster,
+        &["create", "--raw", reviews, "-f", &manifest(&cluster, "review.json", review)],
+    );
     assert!(answer.contains(r#""allowed":true"#), "{answer}");
 
     ok(&cluster, &["apply", "-f", &manifest(&cluster, "shop.yaml", SHOP)]);
@@ -185,7 +205,11 @@ async fn kubectl_works_as_with_kubernetes() {
     refused(&cluster, &["create", "-f", &manifest(&cluster, "shop.yaml", SHOP)], "already exists");
     refused(&cluster, &["get", "pod", "nobody"], r#"pods "nobody" not found"#);
     let bad = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: Bad_Name}\n";
-    refused(&cluster, &["create", "-f", &manifest(&cluster, "bad.yaml", bad)], "a lowercase RFC 1123 subdomain");
+    refused(
+        &cluster,
+        &["create", "-f", &manifest(&cluster, "bad.yaml", bad)],
+        "a lowercase RFC 1123 subdomain",
+    );
     refused(&cluster, &["delete", "namespace", "kube-system"], "is forbidden");
     ok(
         &cluster,
@@ -218,7 +242,11 @@ async fn kubectl_works_as_with_kubernetes() {
             ),
         ],
     );
-    eventually(&cluster, &["get", "configmap", "applied", "-n", "shop", "-o", "jsonpath={.data}"], r#"{"a":"1"}"#);
+    eventually(
+        &cluster,
+        &["get", "configmap", "applied", "-n", "shop", "-o", "jsonpath={.data}"],
+        r#"{"a":"1"}"#,
+    );
 
     // No file on disk holds a Secret's value in plain text.
     let found = Command::new("grep")
@@ -241,14 +269,21 @@ fn only_the_storage_class_in_effect_is_shown_as_default() -> anyhow::Result<()> 
     let file = cluster.dir().join("class").display().to_string();
     // The newer class is also the first by name, which decides within a second.
     for (name, group) in [("old", "storageclass"), ("new", "storageclass.beta")] {
-        let metadata = format!("{{name: {name}, annotations: {{{group}.kubernetes.io/is-default-class: 'true'}}}}");
+        let metadata = format!(
+            "{{name: {name}, annotations: {{{group}.kubernetes.io/is-default-class: 'true'}}}}"
+        );
         std::fs::write(
             &file,
-            format!("apiVersion: storage.k8s.io/v1\nkind: StorageClass\nprovisioner: p\nmetadata: {metadata}"),
+            format!(
+                "apiVersion: storage.k8s.io/v1\nkind: StorageClass\nprovisioner: p\nmetadata: {metadata}"
+            ),
         )?;
         assert!(cluster.kubectl(&["create", "--validate=false", "-f", &file])?.status.success());
         let table = String::from_utf8(cluster.kubectl(&["get", "storageclasses"])?.stdout)?;
-        assert!(table.contains(&format!("{name} (default)")) && table.matches("(default)").count() == 1, "{table}");
+        assert!(
+            table.contains(&format!("{name} (default)")) && table.matches("(default)").count() == 1,
+            "{table}"
+        );
     }
     Ok(())
 }

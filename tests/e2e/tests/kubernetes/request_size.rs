@@ -41,7 +41,8 @@ fn long_urls_and_headers_are_accepted() {
         return;
     }
     let cluster = Cluster::up(1, 0).expect("a cluster");
-    let named = |bytes: usize| format!("labelSelector=a+in+({})", "name%2C".repeat(bytes / 7) + "b");
+    let named =
+        |bytes: usize| format!("labelSelector=a+in+({})", "name%2C".repeat(bytes / 7) + "b");
     let check = |args: &[&str], bytes: usize, expected: &str| {
         assert_eq!(curl(&cluster, args, &named(bytes)), expected, "{args:?}, {bytes} bytes");
     };
@@ -49,7 +50,8 @@ fn long_urls_and_headers_are_accepted() {
     check(&["--http2"], 30_000, "200 2");
     check(&["--http1.1"], 30_000, "200 1.1");
     check(&["--http1.1"], 70_000, "200 1.1");
-    let groups: Vec<String> = (0..500).map(|group| format!("-HImpersonate-Group: g{group}")).collect();
+    let groups: Vec<String> =
+        (0..500).map(|group| format!("-HImpersonate-Group: g{group}")).collect();
     let mut headers: Vec<&str> = groups.iter().map(String::as_str).collect();
     headers.extend(["-HImpersonate-User: a", "-HImpersonate-Group: system:masters"]);
     for (version, expected) in [("--http1.1", "200 1.1"), ("--http2", "200 2")] {

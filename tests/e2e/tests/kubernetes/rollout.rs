@@ -27,9 +27,12 @@ async fn wait_for(client: &Client, path: &str, condition: impl Fn(&Value) -> boo
 
 /// Waits until the namespace has exactly `count` pods, and all run this image.
 async fn wait_for_pods(client: &Client, count: usize, image: &str) -> Result<()> {
-    let runs = |pod: &Value| pod["status"]["phase"] == "Running" && pod["spec"]["containers"][0]["image"] == image;
-    let all_run =
-        |list: &Value| list["items"].as_array().is_some_and(|pods| pods.len() == count && pods.iter().all(runs));
+    let runs = |pod: &Value| {
+        pod["status"]["phase"] == "Running" && pod["spec"]["containers"][0]["image"] == image
+    };
+    let all_run = |list: &Value| {
+        list["items"].as_array().is_some_and(|pods| pods.len() == count && pods.iter().all(runs))
+    };
     wait_for(client, &format!("{NAMESPACE}/pods"), all_run).await
 }
 
@@ -62,11 +65,15 @@ async fn a_deployment_outlives_its_leader_and_its_deletion() -> Result<()> {
     client.delete(NAMESPACE).await?.success()?;
     wait_for(&client, NAMESPACE, |reply| reply["reason"] == "NotFound").await?;
     let mut undo = Command::new(binary());
-    undo.args(["undo", "namespace/shop", "--yes"]).env("KUBECONFIG", cluster.dir().join("kubeconfig"));
+    undo.args(["undo", "namespace/shop", "--yes"])
+        .env("KUBECONFIG", cluster.dir().join("kubeconfig"));
     let output = undo.output().context("running trireme undo")?;
     ensure!(output.status.success(), "{output:?}");
 
     wait_for_pods(&client, 5, "web:2").await?;
-    assert_eq!(client.get(&format!("{NAMESPACE}/secrets/login")).await?.success()?["data"], secret["data"]);
+    assert_eq!(
+        client.get(&format!("{NAMESPACE}/secrets/login")).await?.success()?["data"],
+        secret["data"]
+    );
     Ok(())
 }

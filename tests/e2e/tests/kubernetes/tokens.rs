@@ -17,7 +17,8 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Builds the OpenID Connect client; `None` is a skip.
 fn verifier(folder: &Path) -> Option<PathBuf> {
-    let (module, program) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/oidc"), folder.join("oidc"));
+    let (module, program) =
+        (Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/oidc"), folder.join("oidc"));
     tests_e2e::go::build(&module, ".", &program).then_some(program)
 }
 
@@ -59,7 +60,10 @@ async fn oidc_client_verifies_a_service_account_token() -> Result<()> {
         "metadata": {"name": "oidc"}, "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": name},
         "subjects": [{"apiGroup": "rbac.authorization.k8s.io", "kind": "Group", "name": "system:unauthenticated"}],
     });
-    client.post("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", &binding).await?.success()?;
+    client
+        .post("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", &binding)
+        .await?
+        .success()?;
     // Another master than the one that signed, before and after a restart.
     for _ in 0..2 {
         let (verified, said) = verify(1, "vault")?;

@@ -29,9 +29,11 @@ async fn channel(cluster: &Cluster, group: Option<&str>) -> Result<Channel> {
     let ca = Certificate::from_pem(std::fs::read_to_string(cluster.dir().join("ca.crt"))?);
     let mut tls = ClientTlsConfig::new().ca_certificate(ca);
     if let Some(group) = group {
-        let (folder, authority) = (tempfile::tempdir()?, cluster.dir().join("pki").display().to_string());
+        let (folder, authority) =
+            (tempfile::tempdir()?, cluster.dir().join("pki").display().to_string());
         let out = folder.path().display().to_string();
-        let issue = ["certs", "client", "--user=somebody", "--authority", &authority, "--out", &out];
+        let issue =
+            ["certs", "client", "--user=somebody", "--authority", &authority, "--out", &out];
         trireme(&[&issue[..], &["--group", group]].concat())?;
         let read = |name: &str| std::fs::read_to_string(folder.path().join(name));
         tls = tls.identity(Identity::from_pem(read("somebody.crt")?, read("somebody.key")?));
@@ -55,8 +57,16 @@ async fn refusals(channel: Channel) -> [Option<Code>; 5] {
     let made_up = format!("{}.{}.{}", "a".repeat(8), "b".repeat(32), "c".repeat(64));
     [
         maintenance.backup(v1::BackupRequest::default()).await.err().map(|status| status.code()),
-        cluster.create_token(v1::CreateTokenRequest::default()).await.err().map(|status| status.code()),
-        cluster.remove(v1::MemberRequest { member: "nobody".to_owned() }).await.err().map(|status| status.code()),
+        cluster
+            .create_token(v1::CreateTokenRequest::default())
+            .await
+            .err()
+            .map(|status| status.code()),
+        cluster
+            .remove(v1::MemberRequest { member: "nobody".to_owned() })
+            .await
+            .err()
+            .map(|status| status.code()),
         cluster.join(join("")).await.err().map(|status| status.code()),
         cluster.join(join(&made_up)).await.err().map(|status| status.code()),
     ]
@@ -73,11 +83,19 @@ async fn administrative_calls_need_an_authorized_identity() -> Result<()> {
         ensure!(found == expected, "{who}: {found:?}, not {expected:?}");
         Ok(())
     };
-    check("without a certificate", None, [anonymous, anonymous, anonymous, anonymous, denied]).await?;
+    check("without a certificate", None, [anonymous, anonymous, anonymous, anonymous, denied])
+        .await?;
     check("a node", Some("system:nodes"), [denied, denied, denied, anonymous, denied]).await?;
-    check("for metrics", Some("system:monitoring"), [denied, denied, denied, anonymous, denied]).await?;
-    check("another master", Some("trireme:masters"), [denied, denied, denied, anonymous, denied]).await?;
-    check("an administrator", Some("system:masters"), [None, None, Some(Code::NotFound), anonymous, denied]).await
+    check("for metrics", Some("system:monitoring"), [denied, denied, denied, anonymous, denied])
+        .await?;
+    check("another master", Some("trireme:masters"), [denied, denied, denied, anonymous, denied])
+        .await?;
+    check(
+        "an administrator",
+        Some("system:masters"),
+        [None, None, Some(Code::NotFound), anonymous, denied],
+    )
+    .await
 }
 
 /// A store has no kubeconfig: the commands take its folder, or an address and certificates.
@@ -86,10 +104,12 @@ async fn cluster_commands_work_without_a_kubeconfig() -> Result<()> {
     let store = Cluster::store(3, "http")?;
     let at = |name: &str| store.dir().join(name).display().to_string();
     let dir = store.dir().display().to_string();
-    let status: Value = serde_json::from_str(&trireme(&["cluster", "status", "-o", "json", "--dir", &dir])?)?;
+    let status: Value =
+        serde_json::from_str(&trireme(&["cluster", "status", "-o", "json", "--dir", &dir])?)?;
     ensure!(status["members"].as_array().is_some_and(|members| members.len() == 3), "{status}");
     let (server, ca, admin) = (store.api(1).to_string(), at("ca.crt"), at("admin"));
-    let by_certificates = ["cluster", "status", "-o", "yaml", "--server", &server, "--ca", &ca, "--identity", &admin];
+    let by_certificates =
+        ["cluster", "status", "-o", "yaml", "--server", &server, "--ca", &ca, "--identity", &admin];
     let said = trireme(&by_certificates)?;
     ensure!(said.contains("\nmembers:\n") && said.contains("name: \"m3\""), "{said}");
     let follower = (store.leader().await? + 1) % 3;
@@ -97,16 +117,24 @@ async fn cluster_commands_work_without_a_kubeconfig() -> Result<()> {
     ensure!(store.leader().await? == follower, "leadership was handed over");
 
     let file = at("backup");
-    let saved: Value = serde_json::from_str(&trireme(&["snapshot", "save", &file, "--dir", &dir, "-o", "json"])?)?;
+    let saved: Value =
+        serde_json::from_str(&trireme(&["snapshot", "save", &file, "--dir", &dir, "-o", "json"])?)?;
     let inspected = trireme(&["snapshot", "inspect", &file, "-o", "yaml"])?;
-    ensure!(saved["file"] == *file && inspected.contains(&format!("revision: {}\n", saved["revision"])), "{inspected}");
+    ensure!(
+        saved["file"] == *file && inspected.contains(&format!("revision: {}\n", saved["revision"])),
+        "{inspected}"
+    );
 
-    let error_of = |args: &[&str]| trireme(args).err().map(|error| error.to_string()).context("it is refused");
+    let error_of =
+        |args: &[&str]| trireme(args).err().map(|error| error.to_string()).context("it is refused");
     for (args, advice) in [
         (vec!["cluster", "status", "--dir", "/nowhere"], "--kubeconfig"),
         (vec!["cluster", "status", "--ca", &ca, "--identity", &admin], "--server HOST:PORT"),
         (vec!["cluster", "promote", "m9", "--dir", &dir], "the members are m1, m2, m3"),
-        (vec!["cluster", "recover", "--data-dir", &dir, "--tls-dir", "/nowhere"], "--tls-dir must name the directory"),
+        (
+            vec!["cluster", "recover", "--data-dir", &dir, "--tls-dir", "/nowhere"],
+            "--tls-dir must name the directory",
+        ),
         (vec!["snapshot", "save", "/nowhere/b", "--dir", "/nowhere"], "--master"),
         (vec!["snapshot", "inspect", "/nowhere/b"], "`trireme snapshot list`"),
     ] {
@@ -123,14 +151,17 @@ fn commands_follow_the_routing_of_a_kubeconfig() -> Result<()> {
         return Ok(());
     }
     let cluster = Cluster::up(1, 0)?;
-    let plain: Value = serde_json::from_slice(&cluster.kubectl(&["config", "view", "--flatten", "-o=json"])?.stdout)?;
+    let plain: Value = serde_json::from_slice(
+        &cluster.kubectl(&["config", "view", "--flatten", "-o=json"])?.stdout,
+    )?;
     let file = cluster.dir().join("changed").display().to_string();
     let closed = tokio::net::TcpSocket::new_v4()?;
     closed.bind(([127, 0, 0, 1], 0).into())?;
     let server = format!("--server={}", cluster.api(0));
     let proxy = format!("http://{}", closed.local_addr()?);
 
-    let all: &[&[&str]] = &[&["health", "--timeout-ms=60s"], &["top", "--once"], &["cluster", "status"]];
+    let all: &[&[&str]] =
+        &[&["health", "--timeout-ms=60s"], &["top", "--once"], &["cluster", "status"]];
     for (field, value, commands, connects) in [
         ("tls-server-name", "kubernetes", all, true),
         ("tls-server-name", "other.invalid", all, false),

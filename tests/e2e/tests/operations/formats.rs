@@ -29,7 +29,8 @@ const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const REPLICA_SETS: &str = "/apis/apps/v1/namespaces/default/replicasets";
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 /// What an archive has of a cluster's folder. Certificates are left out: they expire.
-const ARCHIVED: [&str; 6] = ["cluster.json", "backups", "m1/data", "pki/secrets.key", "backup", "objects.json"];
+const ARCHIVED: [&str; 6] =
+    ["cluster.json", "backups", "m1/data", "pki/secrets.key", "backup", "objects.json"];
 
 fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures")
@@ -46,7 +47,11 @@ fn read_json(path: &Path) -> Result<Value> {
 }
 
 /// The answer at a path, once it meets a condition.
-async fn wait_for(client: &Client, path: &str, condition: impl Fn(&Value) -> bool) -> Result<Value> {
+async fn wait_for(
+    client: &Client,
+    path: &str,
+    condition: impl Fn(&Value) -> bool,
+) -> Result<Value> {
     let begun = Instant::now();
     loop {
         match client.get(path).await?.success() {
@@ -60,9 +65,11 @@ async fn wait_for(client: &Client, path: &str, condition: impl Fn(&Value) -> boo
 /// Collections, and an object for each. The first release lacks the kinds of the second list.
 fn objects() -> [Vec<(String, Value)>; 2] {
     let (metadata, labels) = (json!({"name": "web"}), json!({"app": "web"}));
-    let container = json!({"name": "web", "image": "nginx:1", "resources": {"requests": {"cpu": "100m"}}});
+    let container =
+        json!({"name": "web", "image": "nginx:1", "resources": {"requests": {"cpu": "100m"}}});
     let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [container]}});
-    let deployment = json!({"replicas": 2, "selector": {"matchLabels": labels}, "template": template});
+    let deployment =
+        json!({"replicas": 2, "selector": {"matchLabels": labels}, "template": template});
     let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
     let definition = json!({
         "group": "example.test", "scope": "Cluster", "names": {"plural": "widgets", "kind": "Widget"},
@@ -71,8 +78,14 @@ fn objects() -> [Vec<(String, Value)>; 2] {
     let widget = json!({"apiVersion": "example.test/v1", "kind": "Widget", "metadata": metadata, "spec": {"size": 3}});
     let always = vec![
         // Large enough that its log entry is compressed.
-        (format!("{CORE}/configmaps"), json!({"metadata": metadata, "data": {"text": "all work ".repeat(300)}})),
-        (format!("{CORE}/secrets"), json!({"metadata": metadata, "data": {"password": "b3Blbg=="}})),
+        (
+            format!("{CORE}/configmaps"),
+            json!({"metadata": metadata, "data": {"text": "all work ".repeat(300)}}),
+        ),
+        (
+            format!("{CORE}/secrets"),
+            json!({"metadata": metadata, "data": {"password": "b3Blbg=="}}),
+        ),
         (
             format!("{CORE}/services"),
             json!({"metadata": metadata, "spec": {"selector": labels, "ports": [{"port": 80}]}}),
@@ -80,8 +93,14 @@ fn objects() -> [Vec<(String, Value)>; 2] {
         (DEPLOYMENTS.to_owned(), json!({"metadata": metadata, "spec": deployment})),
     ];
     let later = vec![
-        (format!("{CORE}/resourcequotas"), json!({"metadata": metadata, "spec": {"hard": {"pods": "9"}}})),
-        (DEFINITIONS.to_owned(), json!({"metadata": {"name": "widgets.example.test"}, "spec": definition})),
+        (
+            format!("{CORE}/resourcequotas"),
+            json!({"metadata": metadata, "spec": {"hard": {"pods": "9"}}}),
+        ),
+        (
+            DEFINITIONS.to_owned(),
+            json!({"metadata": {"name": "widgets.example.test"}, "spec": definition}),
+        ),
         ("/apis/example.test/v1/widgets".to_owned(), widget),
     ];
     [always, later]
@@ -104,8 +123,12 @@ async fn written_by(release: &Build) -> Result<(Cluster, u64)> {
             .as_object_mut()
             .context("metadata")?
             .retain(|key, _| ["uid", "creationTimestamp", "labels"].contains(&&**key));
-        let path = format!("{collection}/{}", object["metadata"]["name"].as_str().context("a name")?);
-        answers.insert(path, json!({"metadata": metadata, "spec": object["spec"], "data": object["data"]}));
+        let path =
+            format!("{collection}/{}", object["metadata"]["name"].as_str().context("a name")?);
+        answers.insert(
+            path,
+            json!({"metadata": metadata, "spec": object["spec"], "data": object["data"]}),
+        );
         anyhow::Ok(())
     };
     // The quota comes first, so that pods are charged to it.
@@ -114,17 +137,26 @@ async fn written_by(release: &Build) -> Result<(Cluster, u64)> {
         note(&collection, &client.post(&collection, &object).await?.success()?)?;
     }
     for (collection, count) in [(format!("{CORE}/pods"), 2), (REPLICA_SETS.to_owned(), 1)] {
-        let list = wait_for(&client, &collection, |list| list["items"].as_array().map(Vec::len) == Some(count)).await?;
-        list["items"].as_array().into_iter().flatten().try_for_each(|object| note(&collection, object))?;
+        let list = wait_for(&client, &collection, |list| {
+            list["items"].as_array().map(Vec::len) == Some(count)
+        })
+        .await?;
+        list["items"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .try_for_each(|object| note(&collection, object))?;
     }
     let level = cluster.standing(0).await?["level"].as_u64().context("a level")?;
     if level >= HISTORY_LEVEL {
         // An object that only the history has.
-        wait_for(&client, "/trireme/v1/history?limit=1", |page| page["oldestRevision"].is_string()).await?;
+        wait_for(&client, "/trireme/v1/history?limit=1", |page| page["oldestRevision"].is_string())
+            .await?;
         let object = json!({"metadata": {"name": "deleted"}, "data": {"text": "past"}});
         let created = client.post(&format!("{CORE}/configmaps"), &object).await?.success()?;
         client.delete(&format!("{CORE}/configmaps/deleted")).await?.success()?;
-        let revision = created["metadata"]["resourceVersion"].as_str().context("a resourceVersion")?;
+        let revision =
+            created["metadata"]["resourceVersion"].as_str().context("a resourceVersion")?;
         note(&format!("/trireme/at/{revision}{CORE}/configmaps"), &created)?;
     }
     fs::write(cluster.dir().join("objects.json"), serde_json::to_string_pretty(&answers)?)?;
@@ -135,7 +167,13 @@ async fn written_by(release: &Build) -> Result<(Cluster, u64)> {
         .current_dir(cluster.dir()))?;
     if level >= CONTINUOUS_LEVEL {
         let mark = json!({"metadata": {"name": "backed-up"}});
-        crate::backups::write_and_back_up(&cluster, location.path(), &format!("{CORE}/configmaps"), mark).await?;
+        crate::backups::write_and_back_up(
+            &cluster,
+            location.path(),
+            &format!("{CORE}/configmaps"),
+            mark,
+        )
+        .await?;
         client.delete(&format!("{CORE}/configmaps/backed-up")).await?.success()?;
     }
     // Killed, so that the log has entries which the state on disk lacks.
@@ -149,9 +187,12 @@ async fn written_by(release: &Build) -> Result<(Cluster, u64)> {
 /// Whether `found` has all that `expected` has. A later build may add defaults.
 fn includes(found: &Value, expected: &Value) -> bool {
     match (found, expected) {
-        (Value::Object(_), Value::Object(fields)) => fields.iter().all(|(name, value)| includes(&found[name], value)),
+        (Value::Object(_), Value::Object(fields)) => {
+            fields.iter().all(|(name, value)| includes(&found[name], value))
+        }
         (Value::Array(found), Value::Array(expected)) => {
-            found.len() == expected.len() && found.iter().zip(expected).all(|(one, other)| includes(one, other))
+            found.len() == expected.len()
+                && found.iter().zip(expected).all(|(one, other)| includes(one, other))
         }
         _ => found == expected,
     }
@@ -171,12 +212,23 @@ async fn check_objects(cluster: &Cluster, folder: &Path, history_bump: Option<u6
             }
             None => path.clone(),
         };
-        wait_for(&client, &path, |found| includes(found, object)).await.with_context(|| format!("not {object}"))?;
+        wait_for(&client, &path, |found| includes(found, object))
+            .await
+            .with_context(|| format!("not {object}"))?;
     }
-    client.merge(&format!("{DEPLOYMENTS}/web"), &json!({"spec": {"replicas": 3}})).await?.success()?;
-    wait_for(&client, &format!("{DEPLOYMENTS}/web"), |found| found["status"]["updatedReplicas"] == 3).await?;
+    client
+        .merge(&format!("{DEPLOYMENTS}/web"), &json!({"spec": {"replicas": 3}}))
+        .await?
+        .success()?;
+    wait_for(&client, &format!("{DEPLOYMENTS}/web"), |found| {
+        found["status"]["updatedReplicas"] == 3
+    })
+    .await?;
     let sets = client.get(REPLICA_SETS).await?.success()?;
-    ensure!(sets["items"].as_array().map(Vec::len) == Some(1), "the template has another hash: {sets}");
+    ensure!(
+        sets["items"].as_array().map(Vec::len) == Some(1),
+        "the template has another hash: {sets}"
+    );
     Ok(())
 }
 
@@ -190,10 +242,19 @@ async fn check_backup(folder: &Path) -> Result<()> {
 async fn check_restore(folder: &Path, source: &str, history_bump: Option<u64>) -> Result<()> {
     let restored = Cluster::from(1, 0, |dir, port| {
         let mut command = Command::new(binary());
-        command.args(["snapshot", "restore", source, "--masters=1", "--nodes=0", "--secrets-key=pki/secrets.key"]);
+        command.args([
+            "snapshot",
+            "restore",
+            source,
+            "--masters=1",
+            "--nodes=0",
+            "--secrets-key=pki/secrets.key",
+        ]);
         run(command.arg(format!("--base-port={port}")).arg("--dir").arg(dir).current_dir(folder))
     })?;
-    check_objects(&restored, folder, history_bump).await.with_context(|| format!("restored from {source}"))
+    check_objects(&restored, folder, history_bump)
+        .await
+        .with_context(|| format!("restored from {source}"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -218,7 +279,8 @@ async fn folders_and_backups_of_each_release_open() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn archived_folders_and_backups_open() -> Result<()> {
-    let mut archives = fs::read_dir(fixtures())?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+    let mut archives =
+        fs::read_dir(fixtures())?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     archives.retain(|path| path.is_file());
     ensure!(archives.len() >= 4, "the archives are found: {archives:?}");
     for archive in archives {

@@ -73,7 +73,11 @@ async fn write(cluster: &Cluster, client: &mut Option<Client>, name: &str, writt
                 return;
             }
             Ok(reply) => {
-                written.failures.push(format!("{name}: {} {}", reply.status, String::from_utf8_lossy(&reply.body)));
+                written.failures.push(format!(
+                    "{name}: {} {}",
+                    reply.status,
+                    String::from_utf8_lossy(&reply.body)
+                ));
                 return;
             }
             Err(_) => sent = true,
@@ -98,10 +102,15 @@ fn wait_for_members(cluster: &Cluster, voters: usize, learners: usize) {
     let begun = Instant::now();
     loop {
         let now = status(cluster);
-        if (roles(&now, "voter"), roles(&now, "learner")) == (voters, learners) && now["changing"] == false {
+        if (roles(&now, "voter"), roles(&now, "learner")) == (voters, learners)
+            && now["changing"] == false
+        {
             return;
         }
-        assert!(begun.elapsed() < Duration::from_secs(30), "{voters} voters, {learners} learners: {now:#}");
+        assert!(
+            begun.elapsed() < Duration::from_secs(30),
+            "{voters} voters, {learners} learners: {now:#}"
+        );
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -110,7 +119,8 @@ async fn assert_has(cluster: &Cluster, master: usize, names: &[String]) {
     let client = cluster.client(master).await.expect("a connection");
     let list = client.get(PATH).await.expect("an answer").success().expect("a list");
     let items = list["items"].as_array().expect("items");
-    let held: std::collections::BTreeSet<&str> = items.iter().filter_map(|i| i["metadata"]["name"].as_str()).collect();
+    let held: std::collections::BTreeSet<&str> =
+        items.iter().filter_map(|i| i["metadata"]["name"].as_str()).collect();
     let lost: Vec<&String> = names.iter().filter(|name| !held.contains(name.as_str())).collect();
     assert!(lost.is_empty(), "lost: {lost:?}");
 }
@@ -178,9 +188,18 @@ async fn cluster_recovers_from_lost_disks_and_from_one_disk() {
     let after = cluster.standing(0).await.expect("m1");
     assert!(after["revision"].as_u64().expect("a revision") >= before + 1_000_000_000, "{after}");
     assert_has(&cluster, 0, &written.names).await;
-    let stale = cluster.client(0).await.expect("m1").get(&format!("{PATH}?watch=1&resourceVersion={before}")).await;
+    let stale = cluster
+        .client(0)
+        .await
+        .expect("m1")
+        .get(&format!("{PATH}?watch=1&resourceVersion={before}"))
+        .await;
     let stale = stale.expect("an answer");
-    assert!(String::from_utf8_lossy(&stale.body).contains("410"), "{:?}", String::from_utf8_lossy(&stale.body));
+    assert!(
+        String::from_utf8_lossy(&stale.body).contains("410"),
+        "{:?}",
+        String::from_utf8_lossy(&stale.body)
+    );
     let load = Load::start(&cluster, "after");
     cluster.local(&["up", "--masters=3"]).expect("it grows again");
     wait_for_members(&cluster, 3, 0);
@@ -198,7 +217,15 @@ async fn wiped_first_master_waits_for_its_cluster() {
     // As after `trireme install`: m1 has only itself in --member.
     let cluster = Cluster::up(1, 0).expect("a cluster");
     let object = json!({"metadata": {"name": "before"}});
-    cluster.client(0).await.expect("m1").post(PATH, &object).await.expect("an answer").success().expect("created");
+    cluster
+        .client(0)
+        .await
+        .expect("m1")
+        .post(PATH, &object)
+        .await
+        .expect("an answer")
+        .success()
+        .expect("created");
     cluster.local(&["up", "--masters=3"]).expect("it grows");
     wait_for_members(&cluster, 3, 0);
     cluster.local(&["down"]).expect("a stop");
@@ -206,7 +233,9 @@ async fn wiped_first_master_waits_for_its_cluster() {
     std::thread::scope(|scope| {
         scope.spawn(|| cluster.start("m1").expect("m1 serves"));
         let begun = Instant::now();
-        while !std::fs::read_to_string(cluster.dir().join("m1/log")).is_ok_and(|log| log.contains("waits to rejoin")) {
+        while !std::fs::read_to_string(cluster.dir().join("m1/log"))
+            .is_ok_and(|log| log.contains("waits to rejoin"))
+        {
             assert!(begun.elapsed() < Duration::from_secs(20), "m1 does not wait");
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -235,7 +264,8 @@ async fn full_store_restarts_and_clears_by_deletion() -> anyhow::Result<()> {
         Ok(())
     };
     create_eventually(&client, &format!("{NAMESPACE}/pods"), &pod).await?;
-    let large = json!({"metadata": {"generateName": "large"}, "data": {"text": "x".repeat(800_000)}});
+    let large =
+        json!({"metadata": {"generateName": "large"}, "data": {"text": "x".repeat(800_000)}});
     for _ in 0..3 {
         client.post(&format!("{NAMESPACE}/configmaps"), &large).await?.success()?;
     }
@@ -246,7 +276,11 @@ async fn full_store_restarts_and_clears_by_deletion() -> anyhow::Result<()> {
     assert_eq!(refused["code"], 507);
     assert!(refused["message"].to_string().contains("memory budget is 2.0 MiB"), "{refused}");
     let metrics = String::from_utf8(client.get("/metrics").await?.body.to_vec())?;
-    assert!(metrics.contains(r#"trireme_store_resource_bytes{resource="configmaps",namespace="filler"} 24"#));
+    assert!(
+        metrics.contains(
+            r#"trireme_store_resource_bytes{resource="configmaps",namespace="filler"} 24"#
+        )
+    );
     client.delete(NAMESPACE).await?.success()?;
     create_eventually(&client, PATH, &large).await
 }
@@ -257,23 +291,27 @@ async fn full_store_accepts_remedies_only_from_administrators() -> anyhow::Resul
     const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
     let cluster = Cluster::with_variables(1, 0, &[("TRIREME_MEMORY_BUDGET", "4Mi")])?;
     let client = cluster.client(0).await?;
-    let large = json!({"metadata": {"generateName": "large"}, "data": {"text": "x".repeat(100_000)}});
+    let large =
+        json!({"metadata": {"generateName": "large"}, "data": {"text": "x".repeat(100_000)}});
     client.post(PATH, &json!({"metadata": {"name": "settings"}})).await?.success()?;
     for _ in 0..45 {
         client.post(PATH, &large).await?;
     }
     assert_eq!(client.post(PATH, &large).await?.status, 507);
 
-    for (user, bindings, expected) in
-        [("tenant", "namespaces/default/rolebindings", [507, 507]), ("operator", "clusterrolebindings", [200, 201])]
-    {
+    for (user, bindings, expected) in [
+        ("tenant", "namespaces/default/rolebindings", [507, 507]),
+        ("operator", "clusterrolebindings", [200, 201]),
+    ] {
         let role = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"});
-        let binding =
-            json!({"metadata": {"name": user}, "roleRef": role, "subjects": [{"kind": "User", "name": user}]});
+        let binding = json!({"metadata": {"name": user}, "roleRef": role, "subjects": [{"kind": "User", "name": user}]});
         client.post(&format!("{RBAC}/{bindings}"), &binding).await?.success()?;
         let client = cluster.client(0).await?.impersonating(Some(user));
-        let patched = client.merge(&format!("{PATH}/settings"), &json!({"data": {"a": "x".repeat(500)}})).await?;
-        let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": {"count/configmaps": "10"}}});
+        let patched = client
+            .merge(&format!("{PATH}/settings"), &json!({"data": {"a": "x".repeat(500)}}))
+            .await?;
+        let quota =
+            json!({"metadata": {"name": "q"}, "spec": {"hard": {"count/configmaps": "10"}}});
         assert_eq!([patched.status, client.post(QUOTAS, &quota).await?.status], expected, "{user}");
     }
     Ok(())

@@ -16,7 +16,12 @@ fn observability() -> PathBuf {
 
 async fn text(client: &Client, path: &str) -> String {
     let reply = client.get(path).await.expect("an answer");
-    assert!(reply.status.is_success(), "{path}: {} {}", reply.status, String::from_utf8_lossy(&reply.body));
+    assert!(
+        reply.status.is_success(),
+        "{path}: {} {}",
+        reply.status,
+        String::from_utf8_lossy(&reply.body)
+    );
     String::from_utf8_lossy(&reply.body).into_owned()
 }
 
@@ -24,7 +29,10 @@ async fn text(client: &Client, path: &str) -> String {
 fn metric_names(text: &str) -> BTreeSet<String> {
     let mut families = BTreeSet::new();
     for family in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()) {
-        assert!(families.insert(family), "Prometheus' parser refuses a page that has {family} twice");
+        assert!(
+            families.insert(family),
+            "Prometheus' parser refuses a page that has {family} twice"
+        );
     }
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     lines.filter_map(|line| line.split(['{', ' ']).next()).map(str::to_owned).collect()
@@ -39,9 +47,13 @@ fn metrics_in(expression: &str) -> impl Iterator<Item = &str> {
 
 fn expressions() -> Vec<String> {
     let alerts = std::fs::read_to_string(observability().join("alerts.yaml")).expect("the rules");
-    let mut all: Vec<String> =
-        alerts.lines().filter_map(|line| line.trim().strip_prefix("expr: ")).map(str::to_owned).collect();
-    let dashboard = std::fs::read_to_string(observability().join("dashboard.json")).expect("the dashboard");
+    let mut all: Vec<String> = alerts
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("expr: "))
+        .map(str::to_owned)
+        .collect();
+    let dashboard =
+        std::fs::read_to_string(observability().join("dashboard.json")).expect("the dashboard");
     let dashboard: Value = serde_json::from_str(&dashboard).expect("JSON");
     for panel in dashboard["panels"].as_array().expect("panels") {
         for target in panel["targets"].as_array().into_iter().flatten() {
@@ -57,12 +69,20 @@ fn check_with_promtool(page: &str) {
         return;
     }
     let mut command = Command::new("promtool");
-    let mut running =
-        command.args(["check", "metrics"]).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("promtool");
+    let mut running = command
+        .args(["check", "metrics"])
+        .stdin(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("promtool");
     // promtool stops to read at an error, which its output tells.
     drop(running.stdin.take().expect("a pipe").write_all(page.as_bytes()));
     let output = running.wait_with_output().expect("promtool ends");
-    assert!(matches!(output.status.code(), Some(0 | 3)), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        matches!(output.status.code(), Some(0 | 3)),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -73,12 +93,22 @@ async fn dashboard_and_alerts_use_existing_metrics() {
     let client = cluster.client(leader).await.expect("a connection");
     let pod = serde_json::json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "namespace": "default"},
         "spec": {"containers": [{"name": "c", "image": "nginx"}]}});
-    client.post("/api/v1/namespaces/default/pods", &pod).await.expect("an answer").success().expect("a pod");
+    client
+        .post("/api/v1/namespaces/default/pods", &pod)
+        .await
+        .expect("an answer")
+        .success()
+        .expect("a pod");
     let watch = "/api/v1/pods?watch=true";
-    let open = client.open(http::Method::GET, watch, "", bytes::Bytes::new()).await.expect("a watch");
+    let open =
+        client.open(http::Method::GET, watch, "", bytes::Bytes::new()).await.expect("a watch");
     let begun = Instant::now();
-    while client.get("/api/v1/namespaces/default/pods/p").await.expect("an answer").json().expect("a pod")["spec"]
-        ["nodeName"]
+    while client
+        .get("/api/v1/namespaces/default/pods/p")
+        .await
+        .expect("an answer")
+        .json()
+        .expect("a pod")["spec"]["nodeName"]
         .is_null()
     {
         assert!(begun.elapsed() < Duration::from_secs(20), "the pod is not scheduled");
@@ -111,12 +141,17 @@ async fn dashboard_and_alerts_use_existing_metrics() {
 fn every_alert_has_a_test_and_a_runbook() {
     let read = |name: &str| std::fs::read_to_string(observability().join(name)).expect("the rules");
     let (rules, tries) = (read("alerts.yaml"), read("alerts.test.yaml"));
-    let advice = std::fs::read_to_string(observability().join("../../docs/operate/alerts.md")).expect("the page");
-    let alerts: Vec<&str> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
+    let advice = std::fs::read_to_string(observability().join("../../docs/operate/alerts.md"))
+        .expect("the page");
+    let alerts: Vec<&str> =
+        rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     assert!(alerts.len() > 20, "the alerts are found: {alerts:?}");
     for alert in alerts {
         let page = format!("runbook: docs/operate/alerts.md#{}\n", alert.to_lowercase());
-        assert!(rules.contains(&page) && advice.contains(&format!("\n### {alert}\n")), "{alert}: what is to be done?");
+        assert!(
+            rules.contains(&page) && advice.contains(&format!("\n### {alert}\n")),
+            "{alert}: what is to be done?"
+        );
         // promtool compares annotations too, so a tested alert names its runbook.
         let goes_off = format!("runbook: 'docs/operate/alerts.md#{}'", alert.to_lowercase());
         assert!(tries.contains(&goes_off), "{alert} never goes off in alerts.test.yaml");
@@ -125,7 +160,8 @@ fn every_alert_has_a_test_and_a_runbook() {
 
 #[test]
 fn promtool_accepts_and_tests_the_rules() {
-    let run = |args: &[&str]| Command::new("promtool").args(args).current_dir(observability()).output();
+    let run =
+        |args: &[&str]| Command::new("promtool").args(args).current_dir(observability()).output();
     if tests_skip::lacks(&["promtool"]) {
         return;
     }
@@ -136,7 +172,9 @@ fn promtool_accepts_and_tests_the_rules() {
         &["check", "config", "--syntax-only", "prometheus.yaml"],
     ] {
         let output = run(args).expect("promtool");
-        let said = [output.stdout, output.stderr].map(|part| String::from_utf8_lossy(&part).into_owned()).concat();
+        let said = [output.stdout, output.stderr]
+            .map(|part| String::from_utf8_lossy(&part).into_owned())
+            .concat();
         assert!(output.status.success(), "{args:?}: {said}");
     }
 }
@@ -146,7 +184,12 @@ async fn any_member_reports_the_whole_cluster_through_a_failover() {
     let cluster = Cluster::up(3, 0).expect("a cluster");
     let see = async |master: usize| -> Value {
         let client = cluster.client(master).await.expect("a connection");
-        client.get("/trireme/cluster?historyAfterMs=0").await.expect("an answer").success().expect("the cluster")
+        client
+            .get("/trireme/cluster?historyAfterMs=0")
+            .await
+            .expect("an answer")
+            .success()
+            .expect("the cluster")
     };
     for master in 0..3 {
         let seen = see(master).await;
@@ -154,10 +197,20 @@ async fn any_member_reports_the_whole_cluster_through_a_failover() {
         assert_eq!(members.len(), 3, "{seen}");
         for member in members {
             assert_eq!(member["report"]["name"], member["name"], "{member}");
-            assert!(member["report"]["process"]["residentBytes"].as_u64() > Some(1 << 20), "{member}");
-            assert!(!member["report"]["certificates"].as_array().expect("certificates").is_empty(), "{member}");
+            assert!(
+                member["report"]["process"]["residentBytes"].as_u64() > Some(1 << 20),
+                "{member}"
+            );
+            assert!(
+                !member["report"]["certificates"].as_array().expect("certificates").is_empty(),
+                "{member}"
+            );
         }
-        assert_eq!(members.iter().filter(|member| member["report"]["leads"] == true).count(), 1, "{seen}");
+        assert_eq!(
+            members.iter().filter(|member| member["report"]["leads"] == true).count(),
+            1,
+            "{seen}"
+        );
     }
     let dead = cluster.leader().await.expect("a leader");
     cluster.kill(&format!("m{}", dead + 1)).expect("killed");
@@ -185,8 +238,9 @@ async fn metrics_and_status_need_an_authorized_identity() {
         assert_eq!(anonymous.get(path).await.expect("an answer").status.as_u16(), 401, "{path}");
     }
     let at = |name: &str| cluster.dir().join(name);
-    let node = Credentials::read(&at("ca.crt"), &at("nodes/tls/node-1.crt"), &at("nodes/tls/node-1.key"))
-        .expect("certificates");
+    let node =
+        Credentials::read(&at("ca.crt"), &at("nodes/tls/node-1.crt"), &at("nodes/tls/node-1.key"))
+            .expect("certificates");
     let node = Client::connect(cluster.api(0), &node).await.expect("TLS");
     for path in ["/metrics", "/trireme/cluster"] {
         assert_eq!(node.get(path).await.expect("an answer").status.as_u16(), 403, "{path}");

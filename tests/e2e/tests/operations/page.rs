@@ -25,7 +25,10 @@ impl Proxy {
             .spawn()?;
         let mut line = String::new();
         BufReader::new(child.stdout.take().context("a pipe")?).read_line(&mut line)?;
-        let address = line.trim().strip_prefix("Starting to serve on ").context("kubectl proxy's first line")?;
+        let address = line
+            .trim()
+            .strip_prefix("Starting to serve on ")
+            .context("kubectl proxy's first line")?;
         Ok(Self { child, address: format!("http://{address}/ui/") })
     }
 }
@@ -55,7 +58,9 @@ async fn web_page_follows_a_failover() {
     }
     let cluster = Cluster::up(3, 5).expect("a cluster");
     let web = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples/web.yaml");
-    for args in [&["apply", "-f", web][..], &["rollout", "status", "deployment/web", "--timeout=60s"]] {
+    for args in
+        [&["apply", "-f", web][..], &["rollout", "status", "deployment/web", "--timeout=60s"]]
+    {
         assert!(cluster.kubectl(args).expect("kubectl").status.success(), "{args:?}");
     }
     let leader = cluster.leader().await.expect("a leader");
@@ -98,7 +103,11 @@ fn by_token(page: &mut Browser, cluster: &Cluster) -> Result<()> {
     try_token(page, "rubbish")?;
     page.wait_for_text(&["does not know this token"])?;
     try_token(page, &token)?;
-    page.wait_for_text(&["system:serviceaccount:default:default", "You may not see this", "forbidden"])?;
+    page.wait_for_text(&[
+        "system:serviceaccount:default:default",
+        "You may not see this",
+        "forbidden",
+    ])?;
     // A tab that is signed in is not asked again.
     page.open(&format!("https://{}/ui/#/cluster", cluster.api(0)))?;
     page.wait_for("document.getElementById('health')?.innerText.trim() === 'not allowed'")?;
@@ -119,7 +128,9 @@ fn enter(page: &mut Browser, id: &str, text: &str) -> Result<()> {
 }
 
 fn click(page: &mut Browser, selector: &str) -> Result<()> {
-    page.wait_for(&format!("[...document.querySelectorAll('{selector}')].some((it) => !it.click())"))
+    page.wait_for(&format!(
+        "[...document.querySelectorAll('{selector}')].some((it) => !it.click())"
+    ))
 }
 
 /// A user with rights in `shop` alone.
@@ -131,8 +142,13 @@ fn as_tenant(page: &mut Browser, cluster: &Cluster) -> Result<()> {
         "scale deployment/web --replicas=1",
         "label configmap settings seen=yes --as=jane --as-group=system:masters",
     ] {
-        let output = cluster.kubectl(&[&["-n", "shop"], &line.split(' ').collect::<Vec<_>>()[..]].concat())?;
-        anyhow::ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        let output = cluster
+            .kubectl(&[&["-n", "shop"], &line.split(' ').collect::<Vec<_>>()[..]].concat())?;
+        anyhow::ensure!(
+            output.status.success(),
+            "{line}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
     }
     page.value("location.hash = '#/failing'")?;
     enter(page, "namespace", "shop")?;
@@ -179,7 +195,11 @@ fn as_tenant(page: &mut Browser, cluster: &Cluster) -> Result<()> {
 fn failover(page: &mut Browser, cluster: &Cluster, address: &str, leader: usize) -> Result<()> {
     let name = |index: usize| format!("m{}", index + 1);
     page.open(&format!("{address}#/cluster"))?;
-    page.wait_for_text(&["3 of 3 members answer", &format!("{} leads", name(leader)), "deployment-controller"])?;
+    page.wait_for_text(&[
+        "3 of 3 members answer",
+        &format!("{} leads", name(leader)),
+        "deployment-controller",
+    ])?;
     page.wait_for_text(&["admin"])?;
     // Some seconds of history, so that the charts show something.
     page.wait_for("[...document.querySelectorAll('.chart path')].some((path) => path.getAttribute('d').length > 200)")?;
@@ -267,7 +287,9 @@ fn one_pod(page: &mut Browser, cluster: &Cluster) -> Result<()> {
     )?;
     assert!(cluster.kubectl(&["label", "pod/huge", "seen=yes"])?.status.success());
     page.wait_for("window.marked")?;
-    assert!(cluster.kubectl(&["delete", "pod/huge", "--grace-period=0", "--force"])?.status.success());
+    assert!(
+        cluster.kubectl(&["delete", "pod/huge", "--grace-period=0", "--force"])?.status.success()
+    );
     page.wait_for_text(&["deleted"])?;
     page.press("u")?;
     page.wait_for("location.hash === '#/pods'")
@@ -294,8 +316,13 @@ fn refused_pods(page: &mut Browser, cluster: &Cluster) -> Result<()> {
 /// The history of a namespace as it grows, then that of one object.
 fn timeline(page: &mut Browser, cluster: &Cluster, address: &str) -> Result<()> {
     let kubectl = |line: &str| -> Result<()> {
-        let output = cluster.kubectl(&[&["-n", "shop"], &line.split(' ').collect::<Vec<_>>()[..]].concat())?;
-        anyhow::ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        let output = cluster
+            .kubectl(&[&["-n", "shop"], &line.split(' ').collect::<Vec<_>>()[..]].concat())?;
+        anyhow::ensure!(
+            output.status.success(),
+            "{line}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         Ok(())
     };
     kubectl("create namespace shop")?;
@@ -309,7 +336,13 @@ fn timeline(page: &mut Browser, cluster: &Cluster, address: &str) -> Result<()> 
     kubectl(r#"patch configmap settings -p {"data":{"currency":"USD"}}"#)?;
     kubectl("annotate secret login copy=c3dvcmRmaXNo")?;
     kubectl("delete secret login")?;
-    page.wait_for_text(&["nginx:1.27", "nginx:1.28", "hidden and changed", "currency: USD", "deleted"])?;
+    page.wait_for_text(&[
+        "nginx:1.27",
+        "nginx:1.28",
+        "hidden and changed",
+        "currency: USD",
+        "deleted",
+    ])?;
     save_screenshot(page, "timeline")?;
     page.wait_for_text(&["trireme undo --revision", "Controllers and Events"])?;
     let text = page.text()?;
@@ -351,7 +384,10 @@ fn serve_curious_page() -> Result<u16> {
             // A browser opens connections that it does not use.
             std::thread::spawn(move || {
                 BufReader::new(&client).lines().map_while(Result::ok).find(String::is_empty);
-                write!(client, "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nConnection: close\r\n\r\n{CURIOUS_PAGE}")
+                write!(
+                    client,
+                    "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nConnection: close\r\n\r\n{CURIOUS_PAGE}"
+                )
             });
         }
     });
@@ -367,7 +403,12 @@ fn pages_of_others_get_nothing_of_the_credentials() -> Result<()> {
     if tests_skip::lacks(&["kubectl"]) || !tests_skip::is_in_namespace() {
         return Ok(());
     }
-    assert!(Command::new("ip").args(["address", "add", &format!("{POD_IP}/32"), "dev", "lo"]).status()?.success());
+    assert!(
+        Command::new("ip")
+            .args(["address", "add", &format!("{POD_IP}/32"), "dev", "lo"])
+            .status()?
+            .success()
+    );
     let (cluster, port) = (Cluster::up(1, 0)?, serve_curious_page()?);
     let status = format!(r#"{{"status":{{"podIP":"{POD_IP}","podIPs":[{{"ip":"{POD_IP}"}}]}}}}"#);
     for args in [
@@ -381,14 +422,20 @@ fn pages_of_others_get_nothing_of_the_credentials() -> Result<()> {
     let api = proxy.address.trim_end_matches("/ui/");
     let outcome = |page: &mut Browser, name: &str| -> Result<(serde_json::Value, bool)> {
         page.wait_for(&format!("window.done?.startsWith('{name}')"))?;
-        Ok((page.value("window.done")?, cluster.kubectl(&["get", "configmap", name])?.status.success()))
+        Ok((
+            page.value("window.done")?,
+            cluster.kubectl(&["get", "configmap", name])?.status.success(),
+        ))
     };
 
     // On the origin of /ui the script succeeds, but for the WebSocket: `kubectl proxy` replaces the host that its origin names.
     page.open(&format!("{api}/version?api={api}#own"))?;
     page.wait_for_text(&["gitVersion"])?;
-    let script = CURIOUS_PAGE.trim_start_matches(r#"<script type="module">"#).trim_end_matches("</script>");
-    page.value(&format!("sessionStorage.setItem('token', 'secret'); (async () => {{ {script} }})()"))?;
+    let script =
+        CURIOUS_PAGE.trim_start_matches(r#"<script type="module">"#).trim_end_matches("</script>");
+    page.value(&format!(
+        "sessionStorage.setItem('token', 'secret'); (async () => {{ {script} }})()"
+    ))?;
     assert_eq!(outcome(&mut page, "own")?, ("own: token read write".into(), true));
 
     page.open(&format!("{api}/api/v1/namespaces/default/pods/tenant/proxy/?api={api}#tenant"))?;

@@ -25,7 +25,11 @@ struct Master {
 impl Master {
     fn start(command_line: &[String], log: PathBuf) -> Result<Self> {
         let mut command = Command::new(&command_line[0]);
-        command.args(&command_line[1..]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log)?);
+        command
+            .args(&command_line[1..])
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(File::create(&log)?);
         Ok(Self { process: command.spawn()?, log })
     }
 
@@ -91,10 +95,15 @@ async fn cluster_recovers_when_all_addresses_change() -> Result<()> {
     let [first, second, third] = lines;
 
     let first = Master::start(&first?, log("m1"))?;
-    wait_until("a log line about the missing voters", async || first.log().contains("waiting for a quorum")).await?;
+    wait_until("a log line about the missing voters", async || {
+        first.log().contains("waiting for a quorum")
+    })
+    .await?;
     let said = first.log();
     let line = said.lines().find(|line| line.contains("waiting for a quorum")).context("a line")?;
-    for words in ["1 of 3 voters", "m2 (member 2)", "m3 (member 3)", "Connection refused", "127.0.0.1:"] {
+    for words in
+        ["1 of 3 voters", "m2 (member 2)", "m3 (member 3)", "Connection refused", "127.0.0.1:"]
+    {
         ensure!(line.contains(words), "{line:?} does not say {words:?}");
     }
 

@@ -31,18 +31,24 @@ enum FinalAnswer {
 
 /// Creates an object with a generated name at one master, and retries at any that serves when the answer asks for it.
 async fn create(cluster: &Cluster, first: Client, number: usize) -> Result<FinalAnswer> {
-    let object = json!({"metadata": {"generateName": "once-", "labels": {"number": number.to_string()}}});
+    let object =
+        json!({"metadata": {"generateName": "once-", "labels": {"number": number.to_string()}}});
     let mut client = first;
     for _ in 0..=RETRIES_MAX {
-        let answer = client.open(Method::POST, CONFIG_MAPS, "application/json", object.to_string().into()).await;
+        let answer = client
+            .open(Method::POST, CONFIG_MAPS, "application/json", object.to_string().into())
+            .await;
         let Ok(answer) = answer else { return Ok(FinalAnswer::None) };
-        let (status, after) = (answer.status(), answer.headers().get(http::header::RETRY_AFTER).cloned());
+        let (status, after) =
+            (answer.status(), answer.headers().get(http::header::RETRY_AFTER).cloned());
         let Ok(_) = answer.into_body().collect().await else { return Ok(FinalAnswer::None) };
         if status == StatusCode::CREATED {
             return Ok(FinalAnswer::Created);
         }
         let may_retry = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
-        let Some(after) = after.filter(|_| may_retry) else { return Ok(FinalAnswer::Refused(status.as_u16())) };
+        let Some(after) = after.filter(|_| may_retry) else {
+            return Ok(FinalAnswer::Refused(status.as_u16()));
+        };
         tokio::time::sleep(Duration::from_secs(after.to_str()?.parse()?)).await;
         client = connect_to_ready(cluster).await?;
     }
@@ -134,10 +140,17 @@ async fn stop_without_quorum_duplicates_no_create() -> Result<()> {
             FinalAnswer::Refused(504) | FinalAnswer::None => created(number) <= 1,
             FinalAnswer::Refused(_) => false,
         };
-        ensure!(right, "{number} ended as {end:?} and is there {} times: {ends:?}, {count:?}", created(number));
+        ensure!(
+            right,
+            "{number} ended as {end:?} and is there {} times: {ends:?}, {count:?}",
+            created(number)
+        );
     }
     // Requests that never reached the log are retried and succeed.
-    let again = ends.iter().filter(|(number, end)| **number >= EACH && **end == FinalAnswer::Created).count();
+    let again = ends
+        .iter()
+        .filter(|(number, end)| **number >= EACH && **end == FinalAnswer::Created)
+        .count();
     ensure!(again == EACH, "{ends:?}");
     Ok(())
 }
@@ -148,15 +161,28 @@ async fn master_without_quorum_ends_watches_and_answers_503() -> Result<()> {
     let client = cluster.client(0).await?;
     let list = client.get(CONFIG_MAPS).await?.success()?;
     let version = list["metadata"]["resourceVersion"].as_str().context("a version")?;
-    let paths = [CONFIG_MAPS, "/network/pods"].map(|path| format!("{path}?watch=true&resourceVersion={version}"));
+    let paths = [CONFIG_MAPS, "/network/pods"]
+        .map(|path| format!("{path}?watch=true&resourceVersion={version}"));
     let watches = [client.watch(&paths[0]).await?, client.watch(&paths[1]).await?];
     cluster.kill("m2")?;
     cluster.kill("m3")?;
     for (mut watch, path) in watches.into_iter().zip(paths) {
-        while tokio::time::timeout(TIMEOUT, watch.next()).await.context("the watch stays open")??.is_some() {}
+        while tokio::time::timeout(TIMEOUT, watch.next())
+            .await
+            .context("the watch stays open")??
+            .is_some()
+        {}
         assert_eq!(cluster.client(0).await?.get(&path).await?.status, 503, "{path}");
     }
     assert_eq!(cluster.client(0).await?.get(CONFIG_MAPS).await?.status, 503);
-    assert_eq!(cluster.client(0).await?.post(CONFIG_MAPS, &json!({"metadata": {"name": "a"}})).await?.status, 503);
+    assert_eq!(
+        cluster
+            .client(0)
+            .await?
+            .post(CONFIG_MAPS, &json!({"metadata": {"name": "a"}}))
+            .await?
+            .status,
+        503
+    );
     cluster.client(0).await?.get(&format!("{CONFIG_MAPS}?resourceVersion=0")).await?.ok()
 }

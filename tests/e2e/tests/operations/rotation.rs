@@ -11,7 +11,8 @@ use tests_e2e::Cluster;
 /// When the validity of each certificate in use begins, by master and certificate.
 async fn not_before(cluster: &Cluster) -> BTreeMap<(String, String), i64> {
     let client = cluster.client(0).await.expect("a connection");
-    let seen = client.get("/trireme/cluster").await.expect("an answer").success().expect("the cluster");
+    let seen =
+        client.get("/trireme/cluster").await.expect("an answer").success().expect("the cluster");
     let mut all = BTreeMap::new();
     for member in seen["members"].as_array().expect("members") {
         for certificate in member["report"]["certificates"].as_array().into_iter().flatten() {
@@ -24,7 +25,11 @@ async fn not_before(cluster: &Cluster) -> BTreeMap<(String, String), i64> {
 }
 
 /// Creates objects until it is stopped; the errors.
-async fn write(cluster: Arc<Cluster>, stop: Arc<AtomicBool>, written: Arc<AtomicU64>) -> Vec<String> {
+async fn write(
+    cluster: Arc<Cluster>,
+    stop: Arc<AtomicBool>,
+    written: Arc<AtomicU64>,
+) -> Vec<String> {
     let client = cluster.client(0).await.expect("a connection");
     let mut failures = Vec::new();
     for number in 0.. {
@@ -34,7 +39,9 @@ async fn write(cluster: Arc<Cluster>, stop: Arc<AtomicBool>, written: Arc<Atomic
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("c{number}")}});
         match client.post("/api/v1/namespaces/default/configmaps", &object).await {
             Ok(reply) if reply.status.is_success() => drop(written.fetch_add(1, Ordering::Relaxed)),
-            Ok(reply) => failures.push(format!("{}: {}", reply.status, String::from_utf8_lossy(&reply.body))),
+            Ok(reply) => {
+                failures.push(format!("{}: {}", reply.status, String::from_utf8_lossy(&reply.body)))
+            }
             Err(error) => failures.push(format!("{error:#}")),
         }
     }
@@ -57,7 +64,9 @@ async fn renewed_certificates_are_used_without_failed_requests() {
     let begun = Instant::now();
     loop {
         let now = not_before(&cluster).await;
-        let renewed = |(key, was): (&(String, String), &i64)| key.1 == "ca" || now.get(key).is_some_and(|is| is > was);
+        let renewed = |(key, was): (&(String, String), &i64)| {
+            key.1 == "ca" || now.get(key).is_some_and(|is| is > was)
+        };
         if now.len() == 9 && before.iter().all(renewed) {
             break;
         }
@@ -82,6 +91,12 @@ async fn renewed_certificates_are_used_without_failed_requests() {
         // Only now: the writer's own connection ends with its master.
         restart();
     }
-    let nodes = cluster.client(follower).await.expect("a connection").get("/api/v1/nodes").await.expect("an answer");
+    let nodes = cluster
+        .client(follower)
+        .await
+        .expect("a connection")
+        .get("/api/v1/nodes")
+        .await
+        .expect("an answer");
     assert_eq!(nodes.success().expect("nodes")["items"].as_array().map(Vec::len), Some(2));
 }

@@ -28,7 +28,8 @@ impl Unit {
     }
 
     fn stop(&self) -> Result<()> {
-        let pid = i32::try_from(self.0.id()).ok().and_then(Pid::from_raw).context("a process id")?;
+        let pid =
+            i32::try_from(self.0.id()).ok().and_then(Pid::from_raw).context("a process id")?;
         Ok(kill_process(pid, Signal::TERM)?)
     }
 }
@@ -49,10 +50,14 @@ fn command_line(cluster: &Cluster, name: &str) -> Result<Vec<String>> {
 fn wait_for_notification(socket: &UnixDatagram, expected: &[&str]) -> Result<String> {
     loop {
         let mut buffer = [0; 512];
-        let length = socket.recv(&mut buffer).with_context(|| format!("waiting for {expected:?}"))?;
+        let length =
+            socket.recv(&mut buffer).with_context(|| format!("waiting for {expected:?}"))?;
         let said = String::from_utf8_lossy(&buffer[..length]).into_owned();
         if !said.starts_with("EXTEND_TIMEOUT_USEC=") {
-            ensure!(expected.iter().all(|words| said.contains(words)), "{said:?} does not say {expected:?}");
+            ensure!(
+                expected.iter().all(|words| said.contains(words)),
+                "{said:?} does not say {expected:?}"
+            );
             return Ok(said);
         }
     }
@@ -63,12 +68,16 @@ struct Service(String);
 
 impl Service {
     fn read() -> Result<Self> {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/systemd/trireme-server.service");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../../deploy/systemd/trireme-server.service");
         Ok(Self(std::fs::read_to_string(path)?))
     }
 
     fn setting(&self, name: &str) -> &str {
-        self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).unwrap_or_default()
+        self.0
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
+            .unwrap_or_default()
     }
 
     /// Whether systemd restarts a process with this exit status (`Restart=on-failure`, systemd.service(5)).
@@ -86,7 +95,10 @@ impl Service {
     fn may_write(&self, path: &str) -> bool {
         assert_eq!(self.setting("ProtectSystem"), "full");
         let below = |folder: &str| Path::new(path).starts_with(folder);
-        let mut exempt = self.setting("ReadWritePaths").split_whitespace().map(|path| path.trim_start_matches('-'));
+        let mut exempt = self
+            .setting("ReadWritePaths")
+            .split_whitespace()
+            .map(|path| path.trim_start_matches('-'));
         exempt.any(below) || !["/usr", "/boot", "/efi", "/etc"].iter().any(|folder| below(folder))
     }
 }
@@ -94,7 +106,13 @@ impl Service {
 #[test]
 fn systemd_unit_may_write_data_certificates_and_backups() -> Result<()> {
     let service = Service::read()?;
-    for path in ["/var/lib/trireme", "/etc/trireme/tls", "/mnt/backups", "/srv/backups", "/var/backups/trireme"] {
+    for path in [
+        "/var/lib/trireme",
+        "/etc/trireme/tls",
+        "/mnt/backups",
+        "/srv/backups",
+        "/var/backups/trireme",
+    ] {
         ensure!(service.may_write(path), "{path} is read-only");
     }
     ensure!(!service.may_write("/usr/local/bin") && !service.may_write("/etc/trireme/server.yaml"));
@@ -118,11 +136,18 @@ async fn systemd_does_not_restart_a_removed_master() -> Result<()> {
     wait_for_notification(&socket, &["READY=1", "m3 serves"])?;
     cluster.ctl(&["remove", "m3"])?;
     let left = leaving.0.wait()?;
-    ensure!(left.success() && !service.restarts(left), "a removed master exits with success: {left}");
+    ensure!(
+        left.success() && !service.restarts(left),
+        "a removed master exits with success: {left}"
+    );
     let mut removed = Unit::start(&line, &path)?;
     let refused = removed.0.wait()?;
-    ensure!(!refused.success() && !service.restarts(refused), "a removed master does not start: {refused}");
-    let nonsense = Command::new(&line[0]).args(["server", "--no-such"]).stderr(Stdio::null()).status()?;
+    ensure!(
+        !refused.success() && !service.restarts(refused),
+        "a removed master does not start: {refused}"
+    );
+    let nonsense =
+        Command::new(&line[0]).args(["server", "--no-such"]).stderr(Stdio::null()).status()?;
     ensure!(!nonsense.success() && !service.restarts(nonsense), "{nonsense}");
     Ok(())
 }
@@ -199,8 +224,13 @@ async fn processes_notify_systemd_when_ready_and_stopping() -> Result<()> {
     let _others = [Unit::start(&others[0], &path)?, Unit::start(&others[1], &path)?];
     for _ in 0..3 {
         let said = wait_for_notification(&socket, &["READY=1", "STATUS=m", "serves"])?;
-        let index = (0..3).find(|index| said.contains(&format!("m{} serves", index + 1))).context("a master")?;
-        ensure!(is_healthy(&cluster, index, "/readyz/bootstrap").await, "{said:?} before the initial objects exist");
+        let index = (0..3)
+            .find(|index| said.contains(&format!("m{} serves", index + 1)))
+            .context("a master")?;
+        ensure!(
+            is_healthy(&cluster, index, "/readyz/bootstrap").await,
+            "{said:?} before the initial objects exist"
+        );
     }
     let _front = Unit::start(&front?, &path)?;
     wait_for_notification(&socket, &["READY=1", "STATUS=open"])?;
@@ -259,7 +289,10 @@ impl Terminal {
         let begun = Instant::now();
         while !self.text.contains(words) {
             ensure!(begun.elapsed() < TIMEOUT, "no {words:?} in {:?}", self.text);
-            let more = self.seen.recv_timeout(TIMEOUT).with_context(|| format!("no {words:?} in {:?}", self.text))?;
+            let more = self
+                .seen
+                .recv_timeout(TIMEOUT)
+                .with_context(|| format!("no {words:?} in {:?}", self.text))?;
             self.text.push_str(&String::from_utf8_lossy(&more));
         }
         Ok(())
@@ -285,7 +318,9 @@ fn colours_are_printed_only_at_a_terminal() -> Result<()> {
     ensure!(!String::from_utf8_lossy(&help.stdout).contains(ESCAPE), "help in a pipe is plain");
     let wrong = Command::new(binary()).arg("--no-such").env("TERM", "xterm").output()?;
     ensure!(!String::from_utf8_lossy(&wrong.stderr).contains(ESCAPE), "errors in a pipe are plain");
-    let Some(mut terminal) = Terminal::run(&format!("{} --help", binary().display())) else { return Ok(()) };
+    let Some(mut terminal) = Terminal::run(&format!("{} --help", binary().display())) else {
+        return Ok(());
+    };
     terminal.wait_for("Usage")?;
     ensure!(terminal.text.contains(ESCAPE), "help at a terminal is in colour: {:?}", terminal.text);
     Ok(())
@@ -295,9 +330,15 @@ fn colours_are_printed_only_at_a_terminal() -> Result<()> {
 async fn top_refreshes_at_a_terminal_until_q() -> Result<()> {
     let cluster = Cluster::up(3, 0)?;
     let kubeconfig = cluster.dir().join("kubeconfig");
-    let refused =
-        Command::new(binary()).args(["top", "--kubeconfig"]).arg(&kubeconfig).stdin(Stdio::null()).output()?;
-    ensure!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("--once"), "{refused:?}");
+    let refused = Command::new(binary())
+        .args(["top", "--kubeconfig"])
+        .arg(&kubeconfig)
+        .stdin(Stdio::null())
+        .output()?;
+    ensure!(
+        !refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("--once"),
+        "{refused:?}"
+    );
     let top = format!("{} top --kubeconfig {}", binary().display(), kubeconfig.display());
     let Some(mut terminal) = Terminal::run(&top) else { return Ok(()) };
     terminal.wait_for("3 of 3 members answer")?;
@@ -320,8 +361,15 @@ fn a_low_soft_limit_of_open_files_is_raised() -> Result<()> {
         start.arg("--nofile=128:1000").arg(binary()).args(["local", "--dir"]).arg(cluster.dir());
         ensure!(start.args(["start", name]).status()?.success());
         let limits = std::fs::read_to_string(format!("/proc/{}/limits", cluster.pid(name)?))?;
-        let limit = limits.lines().find_map(|line| line.strip_prefix("Max open files")).context("no limit")?;
-        assert_eq!(limit.split_whitespace().collect::<Vec<_>>(), ["1000", "1000", "files"], "{name}");
+        let limit = limits
+            .lines()
+            .find_map(|line| line.strip_prefix("Max open files"))
+            .context("no limit")?;
+        assert_eq!(
+            limit.split_whitespace().collect::<Vec<_>>(),
+            ["1000", "1000", "files"],
+            "{name}"
+        );
     }
     Ok(())
 }

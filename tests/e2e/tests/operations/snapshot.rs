@@ -18,7 +18,8 @@ const SECRET: &str = "/api/v1/namespaces/default/secrets";
 
 fn client(cluster: &Cluster) -> Result<Client> {
     let read = |name: &str| std::fs::read_to_string(cluster.dir().join(name));
-    let tls = Tls { ca_pem: read("ca.crt")?, cert_pem: read("admin.crt")?, key_pem: read("admin.key")? };
+    let tls =
+        Tls { ca_pem: read("ca.crt")?, cert_pem: read("admin.crt")?, key_pem: read("admin.key")? };
     let masters = (0..cluster.masters()).map(|index| cluster.api(index).to_string()).collect();
     Ok(Client::new(&Options { masters, tls: Some(tls), deadline: Duration::from_secs(20) })?)
 }
@@ -54,7 +55,8 @@ async fn backup_under_load_restores_into_other_sizes() -> Result<()> {
     .await?;
     refused(&["save", &at("plain"), "--dir", &old.dir().display().to_string()], "exists");
     std::fs::copy(old.dir().join("pki/secrets.key"), at("secrets.key"))?;
-    let summary: Value = serde_json::from_str(&snapshot(&["inspect", &at("plain"), "-o", "json"])?)?;
+    let summary: Value =
+        serde_json::from_str(&snapshot(&["inspect", &at("plain"), "-o", "json"])?)?;
     assert_eq!(
         (&summary["format"], &summary["sealed"], &summary["keysWrapped"]),
         (&json!("trireme"), &json!(1), &json!(false))
@@ -64,30 +66,51 @@ async fn backup_under_load_restores_into_other_sizes() -> Result<()> {
     drop(old);
 
     damaged_files_are_refused(folder.path(), &file)?;
-    refused(&["restore", &at("plain"), "--dir", &at("none")], "1 values are encrypted under keys [1]");
+    refused(
+        &["restore", &at("plain"), "--dir", &at("none")],
+        "1 values are encrypted under keys [1]",
+    );
     assert!(!folder.path().join("none").exists());
     std::fs::write(at("wrong"), "open barley\n")?;
     refused(
         &["restore", &at("wrapped"), "--dir", &at("none"), "--passphrase-file", &at("wrong")],
         "the passphrase is not",
     );
-    let sizes =
-        [(1, "plain", ["--secrets-key", &at("secrets.key")]), (5, "wrapped", ["--passphrase-file", &at("passphrase")])];
+    let sizes = [
+        (1, "plain", ["--secrets-key", &at("secrets.key")]),
+        (5, "wrapped", ["--passphrase-file", &at("passphrase")]),
+    ];
     for (masters, file, keys) in sizes {
         let restored = Cluster::from(masters, 0, |dir, base_port| {
-            let (masters, port) = (format!("--masters={masters}"), format!("--base-port={base_port}"));
+            let (masters, port) =
+                (format!("--masters={masters}"), format!("--base-port={base_port}"));
             let dir = dir.display().to_string();
-            snapshot(&["restore", &at(file), "--dir", &dir, &masters, "--nodes=0", &port, keys[0], keys[1]])?;
+            snapshot(&[
+                "restore",
+                &at(file),
+                "--dir",
+                &dir,
+                &masters,
+                "--nodes=0",
+                &port,
+                keys[0],
+                keys[1],
+            ])?;
             refused(&["restore", &at(file), "--dir", &dir, keys[0], keys[1]], "never overwrites");
             Ok(())
         })?;
-        check(&restored, &created, &before, &during).await.with_context(|| format!("{masters} masters"))?;
+        check(&restored, &created, &before, &during)
+            .await
+            .with_context(|| format!("{masters} masters"))?;
     }
     Ok(())
 }
 
 /// Writes before and during some work; the keys written before it, and the highest revision.
-async fn write_while(cluster: &Cluster, work: impl FnOnce() -> Result<String>) -> Result<(Vec<String>, u64)> {
+async fn write_while(
+    cluster: &Cluster,
+    work: impl FnOnce() -> Result<String>,
+) -> Result<(Vec<String>, u64)> {
     let all = client(cluster)?;
     let mut before = Vec::new();
     for number in 0..200 {
@@ -143,7 +166,8 @@ async fn check(restored: &Cluster, secret: &Value, before: &[String], newest: &u
     let read = restored.client(0).await?.get(&format!("{SECRET}/s")).await?.success()?;
     assert_eq!(read["data"], secret["data"]);
     assert_eq!(read["metadata"]["uid"], secret["metadata"]["uid"]);
-    let version: u64 = read["metadata"]["resourceVersion"].as_str().context("a version")?.parse()?;
+    let version: u64 =
+        read["metadata"]["resourceVersion"].as_str().context("a version")?.parse()?;
     assert!(version > *newest, "the revision went back to {version}");
     // A watch of the old cluster has to list again.
     let mut watch = all.watch("/app/", Some(*newest));

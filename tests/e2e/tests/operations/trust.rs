@@ -33,14 +33,23 @@ const LIMIT: Duration = Duration::from_secs(40);
 /// Runs a command in the cluster's folder, as its administrator.
 fn trireme(cluster: &Cluster, line: &str) -> Result<String> {
     let mut command = Command::new(binary());
-    let output = command.args(line.split(' ')).current_dir(cluster.dir()).env("KUBECONFIG", "kubeconfig").output()?;
+    let output = command
+        .args(line.split(' '))
+        .current_dir(cluster.dir())
+        .env("KUBECONFIG", "kubeconfig")
+        .output()?;
     ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)
 }
 
 /// Issues an administrator's certificate into a folder, and returns its stem.
 fn administrator(cluster: &Cluster, user: &str, folder: &str) -> Result<String> {
-    trireme(cluster, &format!("certs client --authority=pki --user={user} --group=system:masters --out={folder}"))?;
+    trireme(
+        cluster,
+        &format!(
+            "certs client --authority=pki --user={user} --group=system:masters --out={folder}"
+        ),
+    )?;
     Ok(format!("{folder}/{user}"))
 }
 
@@ -64,7 +73,10 @@ async fn channel(cluster: &Cluster, address: SocketAddr, stem: Option<&str>) -> 
     let read = |name: &str| fs::read_to_string(cluster.dir().join(name));
     let mut tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read("ca.crt")?));
     if let Some(stem) = stem {
-        tls = tls.identity(Identity::from_pem(read(&format!("{stem}.crt"))?, read(&format!("{stem}.key"))?));
+        tls = tls.identity(Identity::from_pem(
+            read(&format!("{stem}.crt"))?,
+            read(&format!("{stem}.key"))?,
+        ));
     }
     Ok(Endpoint::from_shared(format!("https://{address}"))?.tls_config(tls)?.connect().await?)
 }
@@ -101,13 +113,16 @@ fn members(cluster: &Cluster) -> Result<Vec<Value>> {
 
 /// Waits until the members are so many voters.
 async fn all_vote(cluster: &Cluster, count: usize) -> Result<()> {
-    let holds = async || members(cluster).map(|all| all.len() == count && all.iter().all(|m| m["voter"] == true));
+    let holds = async || {
+        members(cluster).map(|all| all.len() == count && all.iter().all(|m| m["voter"] == true))
+    };
     eventually(&format!("{count} voters"), holds).await
 }
 
 /// Makes a join token with these flags.
 fn token(cluster: &Cluster, flags: &[&str]) -> Result<String> {
-    let made: Value = serde_json::from_str(&cluster.ctl(&[&["add", "-o", "json"], flags].concat())?)?;
+    let made: Value =
+        serde_json::from_str(&cluster.ctl(&[&["add", "-o", "json"], flags].concat())?)?;
     Ok(made["token"].as_str().context("a token")?.to_owned())
 }
 

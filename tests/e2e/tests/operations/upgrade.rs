@@ -67,10 +67,9 @@ impl RetryingClient {
 /// it accepted before; but when the frame is read on another thread, between the opening of the stream and hyper's next poll of
 /// the connection, hyper fails the request, and it is unknown whether it was sent.
 fn met_go_away(error: &hyper::Error) -> bool {
-    error
-        .source()
-        .and_then(|source| source.downcast_ref::<h2::Error>())
-        .is_some_and(|error| error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR))
+    error.source().and_then(|source| source.downcast_ref::<h2::Error>()).is_some_and(|error| {
+        error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR)
+    })
 }
 
 /// Clients that create objects without a pause.
@@ -108,7 +107,13 @@ impl Load {
         let mut counts = Vec::new();
         for writer in self.writers {
             let (count, failures) = writer.await?;
-            ensure!(failures.is_empty(), "{} of {} requests failed: {}", failures.len(), count, failures.join("\n"));
+            ensure!(
+                failures.is_empty(),
+                "{} of {} requests failed: {}",
+                failures.len(),
+                count,
+                failures.join("\n")
+            );
             counts.push(count);
         }
         Ok(counts)
@@ -126,10 +131,13 @@ async fn write(
     // Large enough that the leader compresses its log entry.
     let text = "all work and no play ".repeat(100);
     while !stop.load(Ordering::Relaxed) {
-        let object = json!({"metadata": {"name": format!("w{number}-{count}")}, "data": {"text": text}});
+        let object =
+            json!({"metadata": {"name": format!("w{number}-{count}")}, "data": {"text": text}});
         match client.post(&object).await {
             Ok(reply) if reply.status.is_success() => drop(written.fetch_add(1, Ordering::Relaxed)),
-            Ok(reply) => failures.push(format!("{}: {}", reply.status, String::from_utf8_lossy(&reply.body))),
+            Ok(reply) => {
+                failures.push(format!("{}: {}", reply.status, String::from_utf8_lossy(&reply.body)))
+            }
             Err(error) => failures.push(format!("{error:#}")),
         }
         count += 1;
@@ -158,13 +166,20 @@ async fn wait_for_history(cluster: &Cluster, lowest: u64) -> Result<u64> {
     loop {
         let mut floors = Vec::new();
         for index in 0..cluster.masters() {
-            let page = cluster.client(index).await?.get("/trireme/v1/history?limit=1").await?.json()?;
-            floors.push(page["oldestRevision"].as_str().and_then(|floor| floor.parse::<u64>().ok()));
+            let page =
+                cluster.client(index).await?.get("/trireme/v1/history?limit=1").await?.json()?;
+            floors
+                .push(page["oldestRevision"].as_str().and_then(|floor| floor.parse::<u64>().ok()));
         }
-        if let Some(floor) = floors[0].filter(|floor| *floor >= lowest && floors.iter().all(|all| *all == floors[0])) {
+        if let Some(floor) =
+            floors[0].filter(|floor| *floor >= lowest && floors.iter().all(|all| *all == floors[0]))
+        {
             return Ok(floor);
         }
-        ensure!(begun.elapsed() < TIMEOUT, "the history begins at {floors:?}, and not from {lowest} on");
+        ensure!(
+            begun.elapsed() < TIMEOUT,
+            "the history begins at {floors:?}, and not from {lowest} on"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -178,12 +193,20 @@ async fn revision(cluster: &Cluster) -> Result<u64> {
 /// The objects of the load at a past revision. None is ever deleted, so they are those created up to then.
 async fn check_past(cluster: &Cluster, revision: u64) -> Result<()> {
     let mut expected = cluster.client(0).await?.get(CONFIG_MAPS).await?.success()?["items"].take();
-    let written_at = |item: &Value| item["metadata"]["resourceVersion"].as_str()?.parse::<u64>().ok();
+    let written_at =
+        |item: &Value| item["metadata"]["resourceVersion"].as_str()?.parse::<u64>().ok();
     expected.as_array_mut().context("items")?.retain(|item| written_at(item) <= Some(revision));
     for index in 0..cluster.masters() {
-        let past =
-            cluster.client(index).await?.get(&format!("/trireme/at/{revision}{CONFIG_MAPS}")).await?.success()?;
-        ensure!(past["items"] == expected, "master {index} has another list at revision {revision}");
+        let past = cluster
+            .client(index)
+            .await?
+            .get(&format!("/trireme/at/{revision}{CONFIG_MAPS}"))
+            .await?
+            .success()?;
+        ensure!(
+            past["items"] == expected,
+            "master {index} has another list at revision {revision}"
+        );
     }
     Ok(())
 }
@@ -200,7 +223,10 @@ async fn check_request_ids(cluster: &Cluster, created: &mut Vec<Value>) -> Resul
     }
     for master in 0..cluster.masters() {
         for (id, first) in created.iter().enumerate() {
-            ensure!(create(master, id).await? == *first, "master {master} has another response for id {id}");
+            ensure!(
+                create(master, id).await? == *first,
+                "master {master} has another response for id {id}"
+            );
         }
     }
     Ok(())
@@ -210,14 +236,17 @@ async fn check_request_ids(cluster: &Cluster, created: &mut Vec<Value>) -> Resul
 async fn compressed(cluster: &Cluster, index: usize) -> Result<f64> {
     let metrics = cluster.client(index).await?.get("/metrics").await?;
     let text = String::from_utf8_lossy(&metrics.body).into_owned();
-    let line = text.lines().find_map(|line| line.strip_prefix("trireme_raft_compressed_entries_total "));
+    let line =
+        text.lines().find_map(|line| line.strip_prefix("trireme_raft_compressed_entries_total "));
     Ok(line.context("the counter")?.parse()?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_upgrade_and_downgrade_fail_no_request() -> Result<()> {
     for release in Build::releases() {
-        upgrade_and_downgrade(&release).await.with_context(|| format!("from {}", release.binary.display()))?;
+        upgrade_and_downgrade(&release)
+            .await
+            .with_context(|| format!("from {}", release.binary.display()))?;
     }
     Ok(())
 }
@@ -226,7 +255,8 @@ async fn upgrade_and_downgrade(previous: &Build) -> Result<()> {
     let at_previous_level = Build::at_previous_level();
     let cluster = Arc::new(Cluster::started_by(&previous.binary, 3, 0, &previous.variables)?);
     let load = Load::start(&cluster);
-    let previous_level = cluster.standing(0).await?["level"].as_u64().context("the release's level")?;
+    let previous_level =
+        cluster.standing(0).await?["level"].as_u64().context("the release's level")?;
     wait_for_level(&cluster, previous_level).await?;
     load.wait_for_writes(100).await?;
 
@@ -257,14 +287,21 @@ async fn upgrade_and_downgrade(previous: &Build) -> Result<()> {
     let kept_low = (leader + 1) % 3;
     let name = |index: usize| format!("m{}", index + 1);
     cluster.local_by(&binary(), &[], &["stop", &name(kept_low)])?;
-    cluster.local_by(&at_previous_level.binary, &at_previous_level.variables, &["start", &name(kept_low)])?;
+    cluster.local_by(
+        &at_previous_level.binary,
+        &at_previous_level.variables,
+        &["start", &name(kept_low)],
+    )?;
     wait_for_level(&cluster, 1).await?;
     let leader = cluster.leader().await?;
     let before = compressed(&cluster, leader).await?;
     load.wait_for_writes(100).await?;
     if cluster.leader().await? == leader {
         // A batch may have been under way when the level changed.
-        ensure!(compressed(&cluster, leader).await? <= before + 3.0, "an older build could not read what is written");
+        ensure!(
+            compressed(&cluster, leader).await? <= before + 3.0,
+            "an older build could not read what is written"
+        );
     }
     let downgraded = name((kept_low + 1) % 3);
     cluster.local_by(&binary(), &[], &["stop", &downgraded])?;
@@ -284,13 +321,18 @@ async fn upgrade_and_downgrade(previous: &Build) -> Result<()> {
         check_past(&cluster, wait_for_history(&cluster, history_begins + 1).await?).await?;
     } else {
         let begins = wait_for_history(&cluster, 1).await?;
-        ensure!(begins == history_begins, "the history began at {history_begins}, and now begins at {begins}");
+        ensure!(
+            begins == history_begins,
+            "the history began at {history_begins}, and now begins at {begins}"
+        );
         check_past(&cluster, before_downgrade).await?;
         check_past(&cluster, while_downgraded).await?;
     }
     let listed = cluster.client(kept_low).await?.get(CONFIG_MAPS).await?.success()?;
     let found = listed["items"].as_array().context("items")?;
-    let ours = found.iter().filter(|item| item["metadata"]["name"].as_str().is_some_and(|name| name.starts_with('w')));
+    let ours = found
+        .iter()
+        .filter(|item| item["metadata"]["name"].as_str().is_some_and(|name| name.starts_with('w')));
     ensure!(ours.count() as u64 == counts.iter().sum::<u64>(), "what was acknowledged is there");
     Ok(())
 }

@@ -19,22 +19,34 @@ async fn reads_and_watches_see_the_puts_around_a_leaders_death() -> Result<()> {
     let store = Cluster::store(3, "http")?;
     let leader = store.leader().await?;
     let connect = async |offset: usize| {
-        Endpoint::from_shared(format!("http://{}", store.etcd((leader + offset) % 3)))?.connect().await
+        Endpoint::from_shared(format!("http://{}", store.etcd((leader + offset) % 3)))?
+            .connect()
+            .await
     };
     let mut writer = KvClient::new(connect(1).await?);
     let reader = connect(2).await?;
     let create = WatchCreateRequest { key: "k".into(), ..Default::default() };
-    let requests = stream::iter([WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }]);
-    let mut watch = WatchClient::new(reader.clone()).watch(requests.chain(stream::pending())).await?.into_inner();
-    let mut next = async || timeout(TIMEOUT, watch.message()).await??.context("the watch has ended");
+    let requests =
+        stream::iter([WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }]);
+    let mut watch = WatchClient::new(reader.clone())
+        .watch(requests.chain(stream::pending()))
+        .await?
+        .into_inner();
+    let mut next =
+        async || timeout(TIMEOUT, watch.message()).await??.context("the watch has ended");
     assert!(next().await?.created);
 
     let mut check = async |value: &'static str, version: i64| {
-        writer.put(PutRequest { key: "k".into(), value: value.into(), ..Default::default() }).await?;
+        writer
+            .put(PutRequest { key: "k".into(), value: value.into(), ..Default::default() })
+            .await?;
         let range = RangeRequest { key: "k".into(), ..Default::default() };
         let read = KvClient::new(reader.clone()).range(range).await?.into_inner().kvs;
         assert_eq!((&read[0].value[..], read[0].version), (value.as_bytes(), version));
-        assert_eq!(next().await?.events.into_iter().filter_map(|event| event.kv).collect::<Vec<_>>(), read);
+        assert_eq!(
+            next().await?.events.into_iter().filter_map(|event| event.kv).collect::<Vec<_>>(),
+            read
+        );
         anyhow::Ok(())
     };
     check("before", 1).await?;

@@ -35,8 +35,12 @@ impl Peers {
     /// Checks the count of keys in a snapshot's status. etcdctl 3.4 counts the rows of its own tables as well.
     #[track_caller]
     fn check_count(&self, status: &Value, keys: &Value) {
-        let (total, keys) = (status["totalKey"].as_u64().expect("a count"), keys.as_u64().expect("a count"));
-        assert!(if self.etcdutl == self.etcdctl { total > keys } else { total == keys }, "{status}, not {keys}");
+        let (total, keys) =
+            (status["totalKey"].as_u64().expect("a count"), keys.as_u64().expect("a count"));
+        assert!(
+            if self.etcdutl == self.etcdctl { total > keys } else { total == keys },
+            "{status}, not {keys}"
+        );
     }
 }
 
@@ -51,13 +55,20 @@ struct Etcd {
 impl Etcd {
     fn start(peers: &Peers, data: &Path) -> Result<Self> {
         let ports = Ports::claim();
-        let [client, peer] = [0, 1].map(|offset| format!("http://127.0.0.1:{}", ports.base() + offset));
+        let [client, peer] =
+            [0, 1].map(|offset| format!("http://127.0.0.1:{}", ports.base() + offset));
         let process = Command::new(&peers.etcd)
             .arg("--data-dir")
             .arg(data)
             .args(["--name=e1", "--logger=zap", "--log-level=error", "--initial-cluster-state=new"])
-            .args([format!("--listen-client-urls={client}"), format!("--advertise-client-urls={client}")])
-            .args([format!("--listen-peer-urls={peer}"), format!("--initial-advertise-peer-urls={peer}")])
+            .args([
+                format!("--listen-client-urls={client}"),
+                format!("--advertise-client-urls={client}"),
+            ])
+            .args([
+                format!("--listen-peer-urls={peer}"),
+                format!("--initial-advertise-peer-urls={peer}"),
+            ])
             .arg(format!("--initial-cluster=e1={peer}"))
             .stdout(Stdio::null())
             .spawn()?;
@@ -98,7 +109,8 @@ fn trireme(args: &[&str]) -> Result<String> {
 
 fn client(cluster: &Cluster) -> Result<Client> {
     let read = |name: &str| std::fs::read_to_string(cluster.dir().join(name));
-    let tls = Tls { ca_pem: read("ca.crt")?, cert_pem: read("admin.crt")?, key_pem: read("admin.key")? };
+    let tls =
+        Tls { ca_pem: read("ca.crt")?, cert_pem: read("admin.crt")?, key_pem: read("admin.key")? };
     let masters = vec![cluster.api(0).to_string()];
     Ok(Client::new(&Options { masters, tls: Some(tls), deadline: Duration::from_secs(20) })?)
 }
@@ -123,7 +135,8 @@ async fn snapshot_restores_from_etcd_to_trireme_and_back() -> Result<()> {
         let status: Value = serde_json::from_str(&etcd.ctl(&["get", "none", "-w", "json"])?)?;
         status["header"]["revision"].as_u64().context("a revision")?
     };
-    let summary: Value = serde_json::from_str(&trireme(&["inspect", &at("from-etcd"), "-o", "json"])?)?;
+    let summary: Value =
+        serde_json::from_str(&trireme(&["inspect", &at("from-etcd"), "-o", "json"])?)?;
     assert_eq!(
         (&summary["format"], &summary["revision"], &summary["leases"]),
         (&json!("etcd"), &json!(revision), &json!(1))
@@ -135,7 +148,8 @@ async fn snapshot_restores_from_etcd_to_trireme_and_back() -> Result<()> {
     assert!(now > revision + 999_999_999);
     let twice = all.get("/twice", Freshness::Linearizable).await?.0.context("it was written")?;
     assert_eq!((twice.value.as_ref(), twice.version), (&b"second"[..], 2));
-    let leased = all.get("/leased", Freshness::Linearizable).await?.0.context("its lease is long")?;
+    let leased =
+        all.get("/leased", Freshness::Linearizable).await?.0.context("its lease is long")?;
     assert_ne!(leased.lease, 0);
     cluster.client(0).await?.post(SECRETS, &json!({"metadata": {"name": "s"}})).await?.success()?;
 
@@ -143,19 +157,38 @@ async fn snapshot_restores_from_etcd_to_trireme_and_back() -> Result<()> {
     let dir = cluster.dir().display().to_string();
     trireme(&["save", &at("from-trireme"), "--dir", &dir, "--format", "etcd"])?;
     drop(cluster);
-    let status = run(Command::new(&peers.etcdutl).args(["snapshot", "status", &at("from-trireme"), "-w", "json"]))?;
+    let status = run(Command::new(&peers.etcdutl).args([
+        "snapshot",
+        "status",
+        &at("from-trireme"),
+        "-w",
+        "json",
+    ]))?;
     let status: Value = serde_json::from_str(&status)?;
-    let summary: Value = serde_json::from_str(&trireme(&["inspect", &at("from-trireme"), "-o", "json"])?)?;
+    let summary: Value =
+        serde_json::from_str(&trireme(&["inspect", &at("from-trireme"), "-o", "json"])?)?;
     peers.check_count(&status, &summary["keys"]);
-    run(Command::new(&peers.etcdutl).args(["snapshot", "restore", &at("from-trireme"), "--data-dir", &at("etcd-2")]))?;
+    run(Command::new(&peers.etcdutl).args([
+        "snapshot",
+        "restore",
+        &at("from-trireme"),
+        "--data-dir",
+        &at("etcd-2"),
+    ]))?;
     let etcd = Etcd::start(&peers, &folder.path().join("etcd-2"))?;
     assert_eq!(
-        etcd.ctl(&["get", "/many/", "--prefix", "--keys-only", "--limit=1000"])?.split_whitespace().count(),
+        etcd.ctl(&["get", "/many/", "--prefix", "--keys-only", "--limit=1000"])?
+            .split_whitespace()
+            .count(),
         299
     );
     assert_eq!(etcd.ctl(&["get", "/twice", "--print-value-only"])?.trim(), "second");
     assert!(etcd.ctl(&["lease", "list"])?.contains("found 1 leases"));
-    let past = etcd.ctl(&["get", "/twice", "--rev=5"]).err().map(|error| error.to_string()).unwrap_or_default();
+    let past = etcd
+        .ctl(&["get", "/twice", "--rev=5"])
+        .err()
+        .map(|error| error.to_string())
+        .unwrap_or_default();
     assert!(past.contains("compacted"), "{past}");
     etcd.ctl(&["put", "/twice", "third"])?;
     drop(etcd);
@@ -163,7 +196,8 @@ async fn snapshot_restores_from_etcd_to_trireme_and_back() -> Result<()> {
     // Objects come back as objects, and Secrets encrypted.
     let again = restored(&at("from-trireme"), &[])?;
     let secret = again.client(0).await?.get(&format!("{SECRETS}/s")).await?.success()?;
-    let version: u64 = secret["metadata"]["resourceVersion"].as_str().context("a version")?.parse()?;
+    let version: u64 =
+        secret["metadata"]["resourceVersion"].as_str().context("a version")?.parse()?;
     assert!(version > 2_000_000_000, "{version}");
     let dir = again.dir().display().to_string();
     trireme(&["save", &at("again"), "--dir", &dir])?;
@@ -192,17 +226,27 @@ async fn etcdctl_saves_a_snapshot_of_any_member() -> Result<()> {
         ctl(member, &["get", "/many/000"])?;
         let name = at(&format!("saved-{member}"));
         assert!(ctl(member, &["snapshot", "save", &name])?.contains("Snapshot saved at"));
-        let status = run(Command::new(&peers.etcdutl).args(["snapshot", "status", &name, "-w", "json"]))?;
+        let status =
+            run(Command::new(&peers.etcdutl).args(["snapshot", "status", &name, "-w", "json"]))?;
         let status: Value = serde_json::from_str(&status)?;
         peers.check_count(&status, &json!(199));
         assert_eq!(status["revision"], 201, "{status}");
     }
     drop(store);
     let data = at("etcd");
-    run(Command::new(&peers.etcdutl).args(["snapshot", "restore", &at("saved-1"), "--data-dir", &data]))?;
+    run(Command::new(&peers.etcdutl).args([
+        "snapshot",
+        "restore",
+        &at("saved-1"),
+        "--data-dir",
+        &data,
+    ]))?;
     let etcd = Etcd::start(&peers, Path::new(&data))?;
     assert_eq!(etcd.ctl(&["get", "/many/003", "--print-value-only"])?.trim(), "v".repeat(120));
-    assert_eq!(etcd.ctl(&["get", "/many/", "--prefix", "--keys-only"])?.split_whitespace().count(), 199);
+    assert_eq!(
+        etcd.ctl(&["get", "/many/", "--prefix", "--keys-only"])?.split_whitespace().count(),
+        199
+    );
     drop(etcd);
     let cluster = restored(&at("saved-2"), &[])?;
     let (entries, _) = client(&cluster)?.list("/many/", Freshness::Linearizable).collect().await?;

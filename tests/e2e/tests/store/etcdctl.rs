@@ -8,7 +8,8 @@ use tests_e2e::Cluster;
 use tests_e2e::etcd::{self, Etcd, Etcdctl};
 
 fn endpoints(addresses: &[std::net::SocketAddr], scheme: &str) -> (String, String) {
-    let urls: Vec<String> = addresses.iter().map(|address| format!("{scheme}://{address}")).collect();
+    let urls: Vec<String> =
+        addresses.iter().map(|address| format!("{scheme}://{address}")).collect();
     ("ETCDCTL_ENDPOINTS".to_owned(), urls.join(","))
 }
 
@@ -19,10 +20,14 @@ async fn check(scripts: &[&str], etcd_members: usize) {
         tests_skip::skip("etcdctl 3.7 is neither in TRIREME_PEERS nor on the path");
         return;
     };
-    let scripts: Vec<_> =
-        scripts.iter().map(|name| Path::new(env!("CARGO_MANIFEST_DIR")).join("../golden/etcd").join(name)).collect();
+    let scripts: Vec<_> = scripts
+        .iter()
+        .map(|name| Path::new(env!("CARGO_MANIFEST_DIR")).join("../golden/etcd").join(name))
+        .collect();
     match etcd::binary("etcd") {
-        None => tests_skip::skip("etcd 3.7 is not installed, so its recorded output is not checked"),
+        None => {
+            tests_skip::skip("etcd 3.7 is not installed, so its recorded output is not checked")
+        }
         Some(binary) => {
             let peer = Etcd::start(&binary).expect("etcd");
             peer.wait_until_healthy().await.expect("etcd");
@@ -61,12 +66,21 @@ async fn json_gateway_and_users_answer_as_etcds() {
 /// Debian's etcdctl, linked under that name in a folder: `etcdctl-3.4` in the folder of `TRIREME_PEERS`, or the one on the path.
 fn etcdctl_of_debian() -> Option<tempfile::TempDir> {
     let is_it = |path: &Path| {
-        let output = std::process::Command::new(path).arg("version").env("ETCDCTL_API", "3").output().ok()?;
-        String::from_utf8_lossy(&output.stdout).contains("etcdctl version: 3.4").then(|| path.to_owned())
+        let output = std::process::Command::new(path)
+            .arg("version")
+            .env("ETCDCTL_API", "3")
+            .output()
+            .ok()?;
+        String::from_utf8_lossy(&output.stdout)
+            .contains("etcdctl version: 3.4")
+            .then(|| path.to_owned())
     };
-    let path = etcd::binaries("etcdctl-3.4").chain(etcd::binaries("etcdctl")).find_map(|path| is_it(&path))?;
+    let path = etcd::binaries("etcdctl-3.4")
+        .chain(etcd::binaries("etcdctl"))
+        .find_map(|path| is_it(&path))?;
     let folder = tempfile::tempdir().expect("a folder");
-    std::os::unix::fs::symlink(path.canonicalize().expect("a path"), folder.path().join("etcdctl")).expect("a link");
+    std::os::unix::fs::symlink(path.canonicalize().expect("a path"), folder.path().join("etcdctl"))
+        .expect("a link");
     Some(folder)
 }
 
@@ -84,16 +98,23 @@ async fn etcdctl_3_4_prints_the_same_as_with_etcd() {
     let store = Cluster::store(3, "http").expect("a store");
     let addresses: Vec<_> = (0..3).map(|index| store.etcd(index)).collect();
     let client = |name, addresses: &[std::net::SocketAddr]| {
-        let environment = vec![endpoints(addresses, "http"), ("ETCDCTL_API".to_owned(), "3".to_owned())];
+        let environment =
+            vec![endpoints(addresses, "http"), ("ETCDCTL_API".to_owned(), "3".to_owned())];
         Etcdctl { name, binary: etcdctl.clone(), environment }
     };
     let commands = scripts.join("commands.txt");
-    etcd::compare(&client("etcd", &peer.addresses()), &client("trireme", &addresses), &commands).unwrap();
-    // etcd 3.4 treats roles otherwise, so these are compared with what is recorded; but for a command that its client lacks.
-    let (users, recorded) =
-        (folder.path().join("users.txt"), std::fs::read_to_string(scripts.join("users.txt")).unwrap());
-    std::fs::write(&users, recorded.replace("$ etcdctl auth status | head -1\nAuthentication Status: false\n", ""))
+    etcd::compare(&client("etcd", &peer.addresses()), &client("trireme", &addresses), &commands)
         .unwrap();
+    // etcd 3.4 treats roles otherwise, so these are compared with what is recorded; but for a command that its client lacks.
+    let (users, recorded) = (
+        folder.path().join("users.txt"),
+        std::fs::read_to_string(scripts.join("users.txt")).unwrap(),
+    );
+    std::fs::write(
+        &users,
+        recorded.replace("$ etcdctl auth status | head -1\nAuthentication Status: false\n", ""),
+    )
+    .unwrap();
     let store = Cluster::store(3, "http").expect("a store");
     let addresses: Vec<_> = (0..3).map(|index| store.etcd(index)).collect();
     for script in [scripts.join("gateway.txt"), users] {
@@ -109,7 +130,8 @@ async fn etcdctl_3_4_prints_the_same_as_with_etcd() {
         .env("ETCDCTL_API", "3")
         .output()
         .expect("etcdctl");
-    let said = String::from_utf8_lossy(&status.stdout).into_owned() + &String::from_utf8_lossy(&status.stderr);
+    let said = String::from_utf8_lossy(&status.stdout).into_owned()
+        + &String::from_utf8_lossy(&status.stderr);
     assert!(status.status.success() && said.contains("3.7.3"), "{said}");
 }
 
@@ -121,16 +143,29 @@ async fn kubernetes_objects_are_read_only_for_etcdctl() {
     let at = |name: &str| cluster.dir().join(name).display().to_string();
     let run = |with_certificate: bool, args: &[&str]| {
         let mut command = std::process::Command::new(&etcdctl);
-        command.arg(format!("--endpoints=https://{}", cluster.etcd(0))).arg(format!("--cacert={}", at("ca.crt")));
+        command
+            .arg(format!("--endpoints=https://{}", cluster.etcd(0)))
+            .arg(format!("--cacert={}", at("ca.crt")));
         if with_certificate {
-            command.args([format!("--cert={}", at("admin.crt")), format!("--key={}", at("admin.key"))]);
+            command.args([
+                format!("--cert={}", at("admin.crt")),
+                format!("--key={}", at("admin.key")),
+            ]);
         }
-        let output = command.args(["--dial-timeout=1s", "--command-timeout=2s"]).args(args).output().expect("etcdctl");
+        let output = command
+            .args(["--dial-timeout=1s", "--command-timeout=2s"])
+            .args(args)
+            .output()
+            .expect("etcdctl");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         (output.status.success(), text(&output.stdout) + &text(&output.stderr))
     };
-    let (done, text) = run(true, &["get", "/registry/core/namespaces/kube-system", "--print-value-only"]);
-    assert!(done && text.contains(r#""resourceVersion":""#) && text.contains(r#""name":"kube-system""#), "{text}");
+    let (done, text) =
+        run(true, &["get", "/registry/core/namespaces/kube-system", "--print-value-only"]);
+    assert!(
+        done && text.contains(r#""resourceVersion":""#) && text.contains(r#""name":"kube-system""#),
+        "{text}"
+    );
     let (done, text) = run(true, &["put", "/registry/core/namespaces/mine", "{}"]);
     assert!(!done && text.contains("/registry/ is read-only here"), "{text}");
     let (done, text) = run(true, &["del", "", "--prefix"]);

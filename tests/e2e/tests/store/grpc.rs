@@ -12,7 +12,8 @@ use tests_e2e::cluster::Cluster;
 /// A client of some masters, by their index.
 fn client(cluster: &Cluster, masters: &[usize]) -> Result<Client> {
     let read = |name: &str| std::fs::read_to_string(cluster.dir().join(name));
-    let tls = Tls { ca_pem: read("ca.crt")?, cert_pem: read("admin.crt")?, key_pem: read("admin.key")? };
+    let tls =
+        Tls { ca_pem: read("ca.crt")?, cert_pem: read("admin.crt")?, key_pem: read("admin.key")? };
     let masters = masters.iter().map(|index| cluster.api(*index).to_string()).collect();
     Ok(Client::new(&Options { masters, tls: Some(tls), deadline: Duration::from_secs(20) })?)
 }
@@ -32,9 +33,14 @@ async fn grpc_api_serves_at_every_master_through_a_failover() -> Result<()> {
 async fn reads_and_writes(cluster: &Cluster, all: &Client) -> Result<()> {
     let first = all.put("/app/a", "1").await?;
     for index in 0..3 {
-        let (entry, revision) = client(cluster, &[index])?.get("/app/a", Freshness::Linearizable).await?;
+        let (entry, revision) =
+            client(cluster, &[index])?.get("/app/a", Freshness::Linearizable).await?;
         let entry = entry.context("it was written")?;
-        assert_eq!((entry.value.as_ref(), entry.mod_revision), (&b"1"[..], first), "at master {index}");
+        assert_eq!(
+            (entry.value.as_ref(), entry.mod_revision),
+            (&b"1"[..], first),
+            "at master {index}"
+        );
         assert!(revision >= first);
     }
     assert_eq!(all.put_at("/app/a", "2", first + 1).await?, None, "another revision");
@@ -49,8 +55,13 @@ async fn reads_and_writes(cluster: &Cluster, all: &Client) -> Result<()> {
     assert!(keys.len() == 300 && keys.is_sorted(), "{} keys", keys.len());
     assert!(all.delete("/app/a").await? && !all.delete("/app/a").await?);
     let floor = all.compact(second).await?;
-    assert!(matches!(all.compact(second).await, Err(Error::Compacted { floor: at }) if at == floor));
-    assert!(matches!(all.get("/app/a", Freshness::Exact(first)).await, Err(Error::Compacted { .. })));
+    assert!(
+        matches!(all.compact(second).await, Err(Error::Compacted { floor: at }) if at == floor)
+    );
+    assert!(matches!(
+        all.get("/app/a", Freshness::Exact(first)).await,
+        Err(Error::Compacted { .. })
+    ));
     Ok(())
 }
 
@@ -84,7 +95,9 @@ async fn lock_passes_on_and_fences_its_last_holder(all: &Client) -> Result<()> {
     assert!(tokio::time::timeout(Duration::from_millis(200), owning.lost()).await.is_err());
     all.delete(all.leader("/lock").await?.context("the lock is held")?.key).await?;
     drop(all.lock("/lock", 600).await?);
-    let orphan = tokio::time::timeout(Duration::from_secs(60), all.session(600).await?.lock("/lock")).await??;
+    let orphan =
+        tokio::time::timeout(Duration::from_secs(60), all.session(600).await?.lock("/lock"))
+            .await??;
     for lock in [old, owning, orphan] {
         tokio::time::timeout(Duration::from_secs(60), lock.lost()).await?;
         all.delete(lock.guard().keys.context("a guard has a key")?.start).await?;
@@ -137,27 +150,38 @@ async fn connects_from_a_kubeconfig_or_a_service_account(cluster: &Cluster) -> R
     assert_eq!(watch.next().await?.r#type(), v1::object_event::Type::Bookmark);
 
     let issued: serde_json::Value = serde_json::from_slice(&create(account("token")).await?.json)?;
-    std::fs::write(cluster.dir().join("token"), issued["status"]["token"].as_str().context("a token")?)?;
+    std::fs::write(
+        cluster.dir().join("token"),
+        issued["status"]["token"].as_str().context("a token")?,
+    )?;
     let robot = Config::from_service_account(cluster.dir(), &master)?.connect()?;
     assert!(robot.discover().await?.resources.iter().any(|resource| resource.kind == "Pod"));
-    assert_eq!(robot.put("/app/a", "").await.unwrap_err().code(), Some(tonic::Code::PermissionDenied));
+    assert_eq!(
+        robot.put("/app/a", "").await.unwrap_err().code(),
+        Some(tonic::Code::PermissionDenied)
+    );
     Ok(())
 }
 
 async fn anonymous_clients_are_refused(cluster: &Cluster) -> Result<()> {
     let ca = std::fs::read_to_string(cluster.dir().join("ca.crt"))?;
-    let tls = tonic::transport::ClientTlsConfig::new().ca_certificate(tonic::transport::Certificate::from_pem(ca));
+    let tls = tonic::transport::ClientTlsConfig::new()
+        .ca_certificate(tonic::transport::Certificate::from_pem(ca));
     let channel = tonic::transport::Endpoint::from_shared(format!("https://{}", cluster.api(0)))?
         .tls_config(tls)?
         .connect()
         .await?;
     let mut store = v1::store_client::StoreClient::new(channel.clone());
     let request = v1::GetRequest { key: "/app/a".into(), ..Default::default() };
-    assert_eq!(store.get(request).await.err().map(|s| s.code()), Some(tonic::Code::Unauthenticated));
+    assert_eq!(
+        store.get(request).await.err().map(|s| s.code()),
+        Some(tonic::Code::Unauthenticated)
+    );
     let mut health = tonic_health::pb::health_client::HealthClient::new(channel.clone());
     let request = tonic_health::pb::HealthCheckRequest { service: "trireme.v1.Store".to_owned() };
     assert_eq!(health.check(request).await?.into_inner().status, 1, "health is for everybody");
-    let mut reflection = tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient::new(channel);
+    let mut reflection =
+        tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient::new(channel);
     let none = tokio_stream::empty::<tonic_reflection::pb::v1::ServerReflectionRequest>();
     let refused = reflection.server_reflection_info(none).await;
     assert_eq!(refused.err().map(|s| s.code()), Some(tonic::Code::Unauthenticated));
@@ -183,8 +207,9 @@ async fn watch_resumes_at_another_master(cluster: &Cluster, all: &Client) -> Res
     let mut seen = BTreeMap::new();
     let mut killed = false;
     while seen.len() < 200 {
-        for event in
-            tokio::time::timeout(Duration::from_secs(20), watch.next()).await.context("no event for 20 s")??
+        for event in tokio::time::timeout(Duration::from_secs(20), watch.next())
+            .await
+            .context("no event for 20 s")??
         {
             let entry = event.entry.context("an event of something")?;
             if seen.last_key_value().is_some_and(|(last, _)| *last >= entry.mod_revision) {

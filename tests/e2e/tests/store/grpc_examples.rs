@@ -12,7 +12,11 @@ use anyhow::{Context, Result, bail};
 use tests_e2e::{Cluster, go};
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("tests/e2e lies two folders down").to_owned()
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .expect("tests/e2e lies two folders down")
+        .to_owned()
 }
 
 fn works(program: &str, args: &[&str]) -> bool {
@@ -28,7 +32,12 @@ fn run(folder: &Path, program: &str, args: &[&str]) -> Result<String> {
 }
 
 /// Gives an example of `Objects` lines to write and to see again, all but the first just after the leader's death.
-fn run_while_leaders_die(cluster: &Cluster, folder: &Path, program: &str, args: &[&str]) -> Result<()> {
+fn run_while_leaders_die(
+    cluster: &Cluster,
+    folder: &Path,
+    program: &str,
+    args: &[&str],
+) -> Result<()> {
     let mut command = Command::new(program);
     command.args(args).arg(cluster.front().to_string()).arg(cluster.dir()).current_dir(folder);
     let mut example = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
@@ -40,7 +49,8 @@ fn run_while_leaders_die(cluster: &Cluster, folder: &Path, program: &str, args: 
     };
     exchange(0)?;
     for line in 1..=3 {
-        let leader = format!("m{}", tokio::runtime::Runtime::new()?.block_on(cluster.leader())? + 1);
+        let leader =
+            format!("m{}", tokio::runtime::Runtime::new()?.block_on(cluster.leader())? + 1);
         cluster.kill(&leader)?;
         exchange(line)?;
         cluster.start(&leader)?;
@@ -54,7 +64,9 @@ fn python() -> Option<String> {
     let python = std::env::var("TRIREME_PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let has_it = works(&python, &["-c", "import grpc, grpc_tools.protoc"]);
     if !has_it {
-        tests_skip::skip(format_args!("{python} has no grpcio and grpcio-tools (pip install grpcio grpcio-tools)"));
+        tests_skip::skip(format_args!(
+            "{python} has no grpcio and grpcio-tools (pip install grpcio grpcio-tools)"
+        ));
     }
     has_it.then_some(python)
 }
@@ -76,10 +88,18 @@ fn python_example_reads_and_watches() -> Result<()> {
     run(folder.path(), &python, &compile)?;
     let cluster = Cluster::up(3, 0)?;
     let example = root().join("docs/examples/clients/grpc-python/client.py").display().to_string();
-    let printed =
-        run(folder.path(), &python, &[&example, &cluster.api(0).to_string(), &cluster.dir().display().to_string()])?;
+    let printed = run(
+        folder.path(),
+        &python,
+        &[&example, &cluster.api(0).to_string(), &cluster.dir().display().to_string()],
+    )?;
     assert_eq!(printed, "read hello\nsaw world\n");
-    run_while_leaders_die(&cluster, folder.path(), &python, &[&example.replace("client.py", "objects.py")])
+    run_while_leaders_die(
+        &cluster,
+        folder.path(),
+        &python,
+        &[&example.replace("client.py", "objects.py")],
+    )
 }
 
 /// The compiler of protos: protoc, or the one that comes with Python's gRPC.
@@ -99,23 +119,41 @@ fn go_example_reads_and_watches() -> Result<()> {
     let folder = tempfile::tempdir()?;
     fs::create_dir(folder.path().join("objects"))?;
     for name in ["main.go", "objects/main.go", "go.mod", "go.sum"] {
-        fs::copy(root().join("docs/examples/clients/grpc-go").join(name), folder.path().join(name))?;
+        fs::copy(
+            root().join("docs/examples/clients/grpc-go").join(name),
+            folder.path().join(name),
+        )?;
     }
     let protos = format!("-I{}", root().join("api/proto/proto").display());
     let mut args: Vec<&str> = protoc[1..].iter().map(String::as_str).collect();
-    args.extend([&protos[..], "--go_out=.", "--go-grpc_out=.", "trireme/v1/store.proto", "trireme/v1/objects.proto"]);
+    args.extend([
+        &protos[..],
+        "--go_out=.",
+        "--go-grpc_out=.",
+        "trireme/v1/store.proto",
+        "trireme/v1/objects.proto",
+    ]);
     for kind in ["--go_opt", "--go-grpc_opt"] {
-        let options = ["Mtrireme/v1/store.proto=example/v1", "Mtrireme/v1/objects.proto=example/v1", "module=example"];
+        let options = [
+            "Mtrireme/v1/store.proto=example/v1",
+            "Mtrireme/v1/objects.proto=example/v1",
+            "module=example",
+        ];
         args.extend(options.map(|option| &*format!("{kind}={option}").leak()));
     }
     run(folder.path(), &protoc[0], &args)?;
-    let [store, objects] = ["store-example", "objects-example"].map(|name| folder.path().join(name));
+    let [store, objects] =
+        ["store-example", "objects-example"].map(|name| folder.path().join(name));
     if !(go::build(folder.path(), ".", &store) && go::build(folder.path(), "./objects", &objects)) {
         return Ok(());
     }
     let [store, objects] = [store, objects].map(|path| path.display().to_string());
     let cluster = Cluster::up(3, 0)?;
-    let printed = run(folder.path(), &store, &[&cluster.api(0).to_string(), &cluster.dir().display().to_string()])?;
+    let printed = run(
+        folder.path(),
+        &store,
+        &[&cluster.api(0).to_string(), &cluster.dir().display().to_string()],
+    )?;
     assert_eq!(printed, "read hello\nsaw world\n");
     run_while_leaders_die(&cluster, folder.path(), &objects, &[])
 }
@@ -123,15 +161,22 @@ fn go_example_reads_and_watches() -> Result<()> {
 /// A copy of the client libraries and the protos, outside the checkout.
 fn copy_clients() -> Result<tempfile::TempDir> {
     let folder = tempfile::tempdir()?;
-    run(&root().join("api"), "cp", &["-r", "client", "proto", &folder.path().display().to_string()])?;
+    run(
+        &root().join("api"),
+        "cp",
+        &["-r", "client", "proto", &folder.path().display().to_string()],
+    )?;
     Ok(folder)
 }
 
 /// A program that finds the cluster in its environment.
 fn client_of(cluster: &Cluster, program: impl AsRef<std::ffi::OsStr>) -> Command {
-    let masters: Vec<String> = (0..cluster.masters()).map(|index| cluster.api(index).to_string()).collect();
+    let masters: Vec<String> =
+        (0..cluster.masters()).map(|index| cluster.api(index).to_string()).collect();
     let mut command = Command::new(program);
-    command.env("KUBECONFIG", cluster.dir().join("kubeconfig")).env("TRIREME_MASTERS", masters.join(","));
+    command
+        .env("KUBECONFIG", cluster.dir().join("kubeconfig"))
+        .env("TRIREME_MASTERS", masters.join(","));
     command
 }
 
@@ -157,7 +202,9 @@ fn settled_cluster() -> Result<Cluster> {
     let settled = async {
         for index in 0..cluster.masters() {
             let client = cluster.client(index).await?;
-            while !client.get("/trireme/v1/history?limit=1").await?.json()?["oldestRevision"].is_string() {
+            while !client.get("/trireme/v1/history?limit=1").await?.json()?["oldestRevision"]
+                .is_string()
+            {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }
@@ -172,7 +219,11 @@ fn settled_cluster() -> Result<Cluster> {
 fn python_library_sees_the_promises_of_the_protos_kept() -> Result<()> {
     let Some(python) = python() else { return Ok(()) };
     let folder = copy_clients()?;
-    run(folder.path(), &python, &["-m", "pip", "install", "--no-deps", "--target=installed", "client/python"])?;
+    run(
+        folder.path(),
+        &python,
+        &["-m", "pip", "install", "--no-deps", "--target=installed", "client/python"],
+    )?;
     let cluster = settled_cluster()?;
     let script = |path: &str| {
         let mut command = client_of(&cluster, &python);
@@ -192,10 +243,18 @@ fn go_library_has_the_current_protos_and_counts_exactly() -> Result<()> {
     }
     run(&module, "bash", &["generate.sh"])?;
     let committed = root().join("api/client/go/triremev1").display().to_string();
-    run(&module, "diff", &["-r", "triremev1", &committed]).context("run api/client/go/generate.sh")?;
+    run(&module, "diff", &["-r", "triremev1", &committed])
+        .context("run api/client/go/generate.sh")?;
     let cluster = settled_cluster()?;
-    let objects = client_of(&cluster, folder.path().join("objects")).stderr(Stdio::inherit()).output()?;
+    let objects =
+        client_of(&cluster, folder.path().join("objects")).stderr(Stdio::inherit()).output()?;
     assert_eq!(String::from_utf8(objects.stdout)?, "ADDED\nBOOKMARK\nDELETED\n");
-    assert!(client_of(&cluster, "go").args(["test", "-count=1", "-vet=off"]).current_dir(&module).status()?.success());
+    assert!(
+        client_of(&cluster, "go")
+            .args(["test", "-count=1", "-vet=off"])
+            .current_dir(&module)
+            .status()?
+            .success()
+    );
     count_while_masters_die(&cluster, &mut client_of(&cluster, folder.path().join("counter")))
 }

@@ -26,8 +26,21 @@ impl Store {
     fn start(&self, member: usize, path: &str, body: &Value) -> Child {
         let url = format!("http://{}/v3/{path}", self.0.etcd(member));
         let mut command = Command::new("curl");
-        command.args(["--silent", "--no-buffer", "--max-time", "30", "--data", &body.to_string(), &url]);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("curl")
+        command.args([
+            "--silent",
+            "--no-buffer",
+            "--max-time",
+            "30",
+            "--data",
+            &body.to_string(),
+            &url,
+        ]);
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("curl")
     }
 
     fn call(&self, path: &str, body: &Value) -> Value {
@@ -35,7 +48,10 @@ impl Store {
     }
 
     fn grant(&self, id: u32, ttl: u32) {
-        assert_eq!(self.call("lease/grant", &json!({ "ID": id, "TTL": ttl }))["ID"], id.to_string());
+        assert_eq!(
+            self.call("lease/grant", &json!({ "ID": id, "TTL": ttl }))["ID"],
+            id.to_string()
+        );
     }
 
     /// Grants a lease of 2 s, and renews it until the result is dropped. Starting curl can take longer than that.
@@ -62,7 +78,10 @@ impl Store {
         let begun = Instant::now();
         let mut found = Value::Null;
         while begun.elapsed() < TIMEOUT {
-            found = self.call("kv/range", &json!({ "key": key, "range_end": range_end, "keys_only": true }));
+            found = self.call(
+                "kv/range",
+                &json!({ "key": key, "range_end": range_end, "keys_only": true }),
+            );
             if found["kvs"].as_array().map_or(0, Vec::len) == length {
                 return;
             }
@@ -101,15 +120,21 @@ fn election_moves_on_when_the_leaders_lease_expires() {
     let Some(store) = Store::up() else { return };
     let renewals = store.grant_and_renew(1);
     store.grant(2, 60);
-    let won = store.call("election/campaign", &json!({ "name": "ZQ==", "lease": 1, "value": "MQ==" }));
+    let won =
+        store.call("election/campaign", &json!({ "name": "ZQ==", "lease": 1, "value": "MQ==" }));
     assert_eq!(won["leader"]["key"], "ZS8x", "{won}");
-    let next = store.start(1, "election/campaign", &json!({ "name": "ZQ==", "lease": 2, "value": "Mg==" }));
+    let next = store.start(
+        1,
+        "election/campaign",
+        &json!({ "name": "ZQ==", "lease": 2, "value": "Mg==" }),
+    );
     store.wait_for_queue("e", 2);
     assert_eq!(store.call("election/leader", &json!({ "name": "ZQ==" }))["kv"]["value"], "MQ==");
     drop(renewals);
     let next = answer(&next.wait_with_output().expect("curl"));
     assert_eq!(next["leader"]["lease"], "2", "{next}");
     assert_eq!(store.call("election/leader", &json!({ "name": "ZQ==" }))["kv"]["value"], "Mg==");
-    let lost = store.call("election/proclaim", &json!({ "leader": won["leader"], "value": "MQ==" }));
+    let lost =
+        store.call("election/proclaim", &json!({ "leader": won["leader"], "value": "MQ==" }));
     assert_eq!(lost["message"], "election: not leader", "{lost}");
 }

@@ -25,8 +25,10 @@ fn copy_recipes(language: &str) -> Result<tempfile::TempDir> {
 
 fn run(folder: &Path, program: &str, args: &[&str]) -> Result<String> {
     let store = Cluster::store(3, "http")?;
-    let endpoints: Vec<String> = (0..3).map(|member| format!("http://{}", store.etcd(member))).collect();
-    let output = Command::new(program).args(args).arg(endpoints.join(",")).current_dir(folder).output()?;
+    let endpoints: Vec<String> =
+        (0..3).map(|member| format!("http://{}", store.etcd(member))).collect();
+    let output =
+        Command::new(program).args(args).arg(endpoints.join(",")).current_dir(folder).output()?;
     if !output.status.success() {
         bail!("{program}: {}", String::from_utf8_lossy(&output.stderr));
     }
@@ -57,7 +59,8 @@ fn node_recipes_work() -> Result<()> {
         tests_skip::skip(format_args!("npm ci: {}", String::from_utf8_lossy(&installed.stderr)));
         return Ok(());
     }
-    let expected = "counted under a lock: 20\na held lock was refused: true\nleads: one\nleads: two\n";
+    let expected =
+        "counted under a lock: 20\na held lock was refused: true\nleads: one\nleads: two\n";
     assert_eq!(run(folder.path(), "node", &["recipes.js"])?, expected);
     Ok(())
 }

@@ -41,6 +41,8 @@ fn sealed(input: &[u8]) -> Vec<u8> {
 fn check(input: &[u8]) -> Option<()> {
     let file = sealed(input);
     let contents = import(&file[..], file.len() as u64).ok()?;
-    assert!(contents.versions.iter().map(|(_, record)| record.key.len()).sum::<usize>() <= file.len());
+    assert!(
+        contents.versions.iter().map(|(_, record)| record.key.len()).sum::<usize>() <= file.len()
+    );
     store::restore(contents)
 }

@@ -18,7 +18,8 @@ cidr('10.0.0.0/8').containsIP(ip('10.1.2.3')) && url('https://a.example:1/b?c=d'
 "#;
 
 fn check(input: &[u8]) -> Option<()> {
-    let program = Env::new().variable("self", Type::Dyn).compile(str::from_utf8(input).ok()?).ok()?;
+    let program =
+        Env::new().variable("self", Type::Dyn).compile(str::from_utf8(input).ok()?).ok()?;
     let object = json!({"list": [1, 2, 3], "map": {"a": null}, "text": "aä.b.c"});
     let variables = vec![("self", Val::json(&object))];
     let outcome = || program.eval(&variables, &mut Budget::new(CALL_COST_MAX)).ok()?.to_json().ok();

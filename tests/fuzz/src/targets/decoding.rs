@@ -17,7 +17,8 @@ fn check(input: &[u8]) -> Option<()> {
     let kind = manifests::kind_of(&object)?;
     let schema = Schema::of(kind)?;
     api_schema::check(schema, &mut object, &[], FieldValidation::Warn).ok()?;
-    let again = decode(schema, object.to_string().as_bytes(), Format::Json, FieldValidation::Strict);
+    let again =
+        decode(schema, object.to_string().as_bytes(), Format::Json, FieldValidation::Strict);
     assert_eq!(again.expect("it decodes again").object, object);
     (kind.strategy.default)(&mut object);
     (kind.strategy.prepare_create)(&mut object);

@@ -28,11 +28,17 @@ static DATAPLANE: LazyLock<Dataplane> = LazyLock::new(|| {
     });
     let ports = json!([{"name": "http", "port": 80, "protocol": "TCP"}]);
     for (name, spec) in [
-        ("web", json!({"clusterIP": "10.96.0.7", "clusterIPs": ["10.96.0.7", "fd00::7"], "ports": ports})),
+        (
+            "web",
+            json!({"clusterIP": "10.96.0.7", "clusterIPs": ["10.96.0.7", "fd00::7"], "ports": ports}),
+        ),
         ("db", json!({"clusterIP": "None", "clusterIPs": ["None"], "ports": ports})),
         ("alias", json!({"type": "ExternalName", "externalName": "web.example."})),
     ] {
-        dataplane.apply(Resource::Services, &json!({"metadata": {"namespace": "ns", "name": name}, "spec": spec}));
+        dataplane.apply(
+            Resource::Services,
+            &json!({"metadata": {"namespace": "ns", "name": name}, "spec": spec}),
+        );
     }
     // More than a datagram holds.
     let endpoint = |n| json!({"addresses": [format!("10.244.0.{n}")], "hostname": format!("db-{n}"), "conditions": {"ready": true}});
@@ -47,7 +53,9 @@ static DATAPLANE: LazyLock<Dataplane> = LazyLock::new(|| {
 fn seeds() -> Vec<Vec<u8>> {
     let request = |(name, ty)| {
         let mut request = Message::new(1, MessageType::Query, OpCode::Query);
-        request.add_query(Query::query(Name::from_ascii(name).expect("a name"), ty)).set_edns(Edns::new());
+        request
+            .add_query(Query::query(Name::from_ascii(name).expect("a name"), ty))
+            .set_edns(Edns::new());
         request.to_vec().expect("a request")
     };
     let questions = [
@@ -59,7 +67,10 @@ fn seeds() -> Vec<Vec<u8>> {
         ("10-244-0-1.ns.pod.cluster.local.", RecordType::A),
         ("dns-version.cluster.local.", RecordType::TXT),
         ("7.0.96.10.in-addr.arpa.", RecordType::PTR),
-        ("7.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.d.f.ip6.arpa.", RecordType::PTR),
+        (
+            "7.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.d.f.ip6.arpa.",
+            RecordType::PTR,
+        ),
     ];
     questions.map(request).into()
 }
@@ -69,7 +80,8 @@ fn check(input: &[u8]) -> Option<()> {
     let mut response = ZONE.answer(DATAPLANE.cluster(), &query)?;
     let answers = response.answers.len();
     response.add_query(query);
-    let bytes = dns::encode(response, DATAGRAM_BYTES).expect("what the zone answers can be written");
+    let bytes =
+        dns::encode(response, DATAGRAM_BYTES).expect("what the zone answers can be written");
     assert!(bytes.len() <= DATAGRAM_BYTES.into());
     let read = Message::from_vec(&bytes).expect("what we write can be read");
     assert!(read.answers.len() == answers || read.metadata.truncation);

@@ -44,7 +44,11 @@ fn seeds() -> Vec<Vec<u8>> {
     ];
     let frame = |message: &&[u8]| [&[0, 0, 0, 0, message.len() as u8], *message].concat();
     let grpc = calls.map(|(head, messages)| {
-        format!("/etcdserverpb.{head}\n").into_bytes().into_iter().chain(messages.iter().flat_map(frame)).collect()
+        format!("/etcdserverpb.{head}\n")
+            .into_bytes()
+            .into_iter()
+            .chain(messages.iter().flat_map(frame))
+            .collect()
     });
     let json = [
         "/v3/kv/put 5S\n{\"key\":\"aw==\",\"value\":\"dg==\",\"prev_kv\":true}",
@@ -55,11 +59,20 @@ fn seeds() -> Vec<Vec<u8>> {
 }
 
 /// The statuses of HTTP and gRPC in the head of the answer.
-fn call(path: &str, timeout: &str, body: &[u8], piece_bytes: usize) -> Option<(StatusCode, Option<HeaderValue>)> {
-    let pieces: Vec<_> =
-        body.chunks(piece_bytes).map(|piece| Ok::<_, Infallible>(Bytes::copy_from_slice(piece))).collect();
-    let content_type = if path.starts_with("/v3/") { "application/json" } else { "application/grpc" };
-    let request = Request::post(path).header("content-type", content_type).header("grpc-timeout", timeout);
+fn call(
+    path: &str,
+    timeout: &str,
+    body: &[u8],
+    piece_bytes: usize,
+) -> Option<(StatusCode, Option<HeaderValue>)> {
+    let pieces: Vec<_> = body
+        .chunks(piece_bytes)
+        .map(|piece| Ok::<_, Infallible>(Bytes::copy_from_slice(piece)))
+        .collect();
+    let content_type =
+        if path.starts_with("/v3/") { "application/json" } else { "application/grpc" };
+    let request =
+        Request::post(path).header("content-type", content_type).header("grpc-timeout", timeout);
     let request = request.body(Body::from_stream(futures::stream::iter(pieces))).ok()?;
     let mut statuses = None;
     runtime::run(async {

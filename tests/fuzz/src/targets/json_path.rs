@@ -20,7 +20,11 @@ const SEEDS: &str = r#"
 fn check(input: &[u8]) -> Option<()> {
     let (path, object) = str::from_utf8(input).ok()?.split_once('|')?;
     let object: Value = api_json::from_str(object).ok()?;
-    let column = PrinterColumn { ty: "string".to_owned(), json_path: path.to_owned(), ..PrinterColumn::default() };
+    let column = PrinterColumn {
+        ty: "string".to_owned(),
+        json_path: path.to_owned(),
+        ..PrinterColumn::default()
+    };
     let cell = Printer::new(&[column]).cells(&object, 0).pop()?;
     // A string is shown as it is, anything else as JSON.
     let whole = object.to_string();

@@ -19,8 +19,10 @@ const SEEDS: &str = r#"
 "#;
 
 fn check(input: &[u8]) -> Option<()> {
-    let (patch, schema) = (parse::json(input).ok()?.value, Schema::named("io.k8s.api.core.v1.Pod")?);
-    let containers = json!([{"name": "a", "ports": [{"containerPort": 80}]}, {"name": "b", "args": ["x"]}]);
+    let (patch, schema) =
+        (parse::json(input).ok()?.value, Schema::named("io.k8s.api.core.v1.Pod")?);
+    let containers =
+        json!([{"name": "a", "ports": [{"containerPort": 80}]}, {"name": "b", "args": ["x"]}]);
     let mut pod = json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "labels": {"a": "1"}, "finalizers": ["a/b"]},
         "spec": {"containers": containers, "volumes": [{"name": "v", "emptyDir": {}}]},
@@ -28,8 +30,10 @@ fn check(input: &[u8]) -> Option<()> {
     drop(json_patch::apply(&mut pod.clone(), &patch));
     drop(strategic::apply(schema, &mut pod.clone(), &patch));
     if let Ok(config) = typed(schema, &patch) {
-        let writer = Writer { manager: "m", api_version: "v1", subresource: "", now_us: 0, reset: &[] };
-        let forced = apply(schema, Some(&pod), &config, &writer, true).expect("force meets no conflict");
+        let writer =
+            Writer { manager: "m", api_version: "v1", subresource: "", now_us: 0, reset: &[] };
+        let forced =
+            apply(schema, Some(&pod), &config, &writer, true).expect("force meets no conflict");
         apply(schema, Some(&forced), &json!({}), &writer, false).expect("nor does giving up");
     }
     if merge::apply(&mut pod, &patch).is_ok() {

@@ -6,11 +6,20 @@ use api_schema::{FieldValidation, Schema, protobuf};
 use crate::manifests;
 use crate::target::Target;
 
-pub(super) const TARGET: Target =
-    Target { name: "protobuf", seeds: || manifests::all().filter_map(|(_, object)| written(object)).collect(), check };
+pub(super) const TARGET: Target = Target {
+    name: "protobuf",
+    seeds: || manifests::all().filter_map(|(_, object)| written(object)).collect(),
+    check,
+};
 
 fn written(mut object: Value) -> Option<Vec<u8>> {
-    api_schema::check(Schema::of(manifests::kind_of(&object)?)?, &mut object, &[], FieldValidation::Ignore).ok()?;
+    api_schema::check(
+        Schema::of(manifests::kind_of(&object)?)?,
+        &mut object,
+        &[],
+        FieldValidation::Ignore,
+    )
+    .ok()?;
     protobuf::encode(&object)
 }
 

@@ -20,7 +20,11 @@ fn read(text: &str) -> Option<Quantity> {
     let (amount, written) = (Quantity::parse(text), canonical(text));
     assert_eq!(amount.is_some(), written.is_ok());
     if let Some(written) = written.ok()? {
-        assert_eq!(Quantity::parse(&written).map(Quantity::sign), amount.map(Quantity::sign), "{written}");
+        assert_eq!(
+            Quantity::parse(&written).map(Quantity::sign),
+            amount.map(Quantity::sign),
+            "{written}"
+        );
     }
     let amount = amount?;
     assert_eq!((amount.milli().cmp(&0), amount.value().cmp(&0)), (amount.sign(), amount.sign()));

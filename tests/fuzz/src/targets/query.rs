@@ -34,8 +34,18 @@ fn check(input: &[u8]) -> Option<()> {
         "ready" => Request::get("/readyz"),
         _ => return None,
     };
-    let body = if route == "apply" { r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a"}}"# } else { "" };
+    let body = if route == "apply" {
+        r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a"}}"#
+    } else {
+        ""
+    };
     // No input changes what the next one finds.
-    let request = request.extension(LongQuery(format!("dryRun=All&{query}"))).extension(api::admin());
-    api::send(request.header("content-type", "application/apply-patch+yaml").body(Body::from(body)).ok()?)
+    let request =
+        request.extension(LongQuery(format!("dryRun=All&{query}"))).extension(api::admin());
+    api::send(
+        request
+            .header("content-type", "application/apply-patch+yaml")
+            .body(Body::from(body))
+            .ok()?,
+    )
 }

@@ -44,7 +44,12 @@ fn expanded(input: &[u8]) -> Vec<u8> {
 fn read(mut stream: impl AsyncRead + Unpin, piece_bytes: usize) -> Vec<u8> {
     let (mut all, mut piece) = (Vec::new(), vec![0; piece_bytes]);
     loop {
-        match stream.read(&mut piece).now_or_never().expect("all bytes are there").expect("no error") {
+        match stream
+            .read(&mut piece)
+            .now_or_never()
+            .expect("all bytes are there")
+            .expect("no error")
+        {
             0 => return all,
             length => all.extend_from_slice(&piece[..length]),
         }
@@ -59,7 +64,10 @@ fn check(input: &[u8]) -> Option<()> {
     let moved = read(LongUriRewriter::new(&[][..], sent.clone()), 1 << 16);
     assert!(moved == read(LongUriRewriter::new(&sent[..], Vec::new()), piece_bytes));
     assert!(moved == read(LongUriRewriter::new(rest, first.to_vec()), 1 << 16));
-    assert!(moved == sent || (sent.len() > 2 * RUN_BYTES && moved.windows(7).any(|name| name == b"target-")));
+    assert!(
+        moved == sent
+            || (sent.len() > 2 * RUN_BYTES && moved.windows(7).any(|name| name == b"target-"))
+    );
 
     let renamed = read(AuthorityRewriter::new(&[][..], &sent), 1 << 16);
     assert!(renamed == read(AuthorityRewriter::new(rest, first), piece_bytes));

@@ -20,7 +20,8 @@ const SEEDS: &str = r#"
 fn check(input: &[u8]) -> Option<()> {
     let pair = parse::json(input).ok()?.value;
     let source = json!({"type": "object", "properties": {"spec": pair[0]}});
-    let definition = json!({"spec": {"versions": [{"name": "v1", "schema": {"openAPIV3Schema": source}}]}});
+    let definition =
+        json!({"spec": {"versions": [{"name": "v1", "schema": {"openAPIV3Schema": source}}]}});
     validate_schemas(&definition, None).is_empty().then_some(())?;
     let (schema, mut object) = (CustomSchema::compile(&source), json!({"spec": pair[1]}));
     schema.prune(&mut object).ok()?;

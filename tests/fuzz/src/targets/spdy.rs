@@ -8,8 +8,11 @@ use crate::target::Target;
 pub(super) const TARGET: Target = Target { name: "spdy", seeds, check };
 
 fn seeds() -> Vec<Vec<u8>> {
-    let (reply, ping, go_away) =
-        (b"\x80\x03\0\x02\0\0\0\x04\0\0\0\x01", b"\x80\x03\0\x06\0\0\0\0", b"\x80\x03\0\x07\0\0\0\0");
+    let (reply, ping, go_away) = (
+        b"\x80\x03\0\x02\0\0\0\x04\0\0\0\x01",
+        b"\x80\x03\0\x06\0\0\0\0",
+        b"\x80\x03\0\x07\0\0\0\0",
+    );
     vec![
         [&reply[..], &spdy::data(1, b"output"), ping, &spdy::close(1), go_away].concat(),
         [&spdy::open(0, "error")[..], &spdy::data(0, b"{}"), go_away].concat(),
@@ -25,7 +28,10 @@ fn check(mut input: &[u8]) -> Option<()> {
         match read(&mut input)? {
             Frame::Reply => {}
             Frame::Data(stream, bytes) => {
-                assert_eq!(read(&mut &spdy::data(stream, &bytes)[..]), Some(Frame::Data(stream, bytes)));
+                assert_eq!(
+                    read(&mut &spdy::data(stream, &bytes)[..]),
+                    Some(Frame::Data(stream, bytes))
+                );
             }
             Frame::End => return Some(()),
         }

@@ -17,10 +17,16 @@ fn seeds() -> Vec<Vec<u8>> {
         );
         format!(r#"Bearer `{{"alg":"ES256","kid":"key"}}`.`{claims}`.`signed`"#)
     };
-    let of_pod = token(&format!(r#","pod":{{"name":"p","uid":"{uid}"}},"node":{{"name":"n","uid":"u"}}"#));
+    let of_pod =
+        token(&format!(r#","pod":{{"name":"p","uid":"{uid}"}},"node":{{"name":"n","uid":"u"}}"#));
     lines(&format!("{}\n{of_pod}\nbearer abcdef.0123456789abcdef", token("")))
 }
 
 fn check(input: &[u8]) -> Option<()> {
-    api::send(Request::get("/api").header("authorization", api::with_base64(input)).body(Body::empty()).ok()?)
+    api::send(
+        Request::get("/api")
+            .header("authorization", api::with_base64(input))
+            .body(Body::empty())
+            .ok()?,
+    )
 }

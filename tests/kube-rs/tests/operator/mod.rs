@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use futures::StreamExt;
-use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, GroupVersionKind, Patch, PatchParams};
+use kube::api::{
+    Api, ApiResource, DeleteParams, DynamicObject, GroupVersionKind, Patch, PatchParams,
+};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::runtime::controller::{Action, Controller};
 use kube::runtime::watcher;
@@ -56,11 +58,18 @@ impl Collection {
     /// Waits until an object has a value at a JSON pointer. A missing object is `null`.
     async fn until(&self, name: &str, pointer: &str, expected: Value) -> Result<()> {
         let reached = async {
-            while !self.api.get_opt(name).await.is_ok_and(|found| json!(found).pointer(pointer) == Some(&expected)) {
+            while !self
+                .api
+                .get_opt(name)
+                .await
+                .is_ok_and(|found| json!(found).pointer(pointer) == Some(&expected))
+            {
                 tokio::time::sleep(POLL).await;
             }
         };
-        tokio::time::timeout(PATIENCE, reached).await.with_context(|| format!("{name}{pointer} is not {expected}"))
+        tokio::time::timeout(PATIENCE, reached)
+            .await
+            .with_context(|| format!("{name}{pointer} is not {expected}"))
     }
 }
 
@@ -71,13 +80,21 @@ struct Operator {
 }
 
 async fn reconcile(greeting: Arc<DynamicObject>, operator: Arc<Operator>) -> kube::Result<Action> {
-    let (name, owner) = (greeting.name_any(), greeting.controller_owner_ref(&operator.greetings.resource));
+    let (name, owner) =
+        (greeting.name_any(), greeting.controller_owner_ref(&operator.greetings.resource));
     operator
         .maps
-        .apply(&name, json!({"metadata": {"ownerReferences": [owner]}, "data": greeting.data["spec"]}))
+        .apply(
+            &name,
+            json!({"metadata": {"ownerReferences": [owner]}, "data": greeting.data["spec"]}),
+        )
         .await?;
     let status = json!({"status": {"observedGeneration": greeting.metadata.generation}});
-    operator.greetings.api.patch_status(&name, &PatchParams::default(), &Patch::Merge(status)).await?;
+    operator
+        .greetings
+        .api
+        .patch_status(&name, &PatchParams::default(), &Patch::Merge(status))
+        .await?;
     Ok(Action::await_change())
 }
 
@@ -88,8 +105,13 @@ async fn an_operator_works_from_installation_to_removal() -> Result<()> {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let cluster = Cluster::up(3, 0)?;
     let kubeconfig = Kubeconfig::read_from(cluster.dir().join("kubeconfig"))?;
-    let client = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?.try_into()?;
-    let definitions = Collection::cluster_wide(&client, resource("apiextensions.k8s.io", "CustomResourceDefinition"));
+    let client = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
+        .await?
+        .try_into()?;
+    let definitions = Collection::cluster_wide(
+        &client,
+        resource("apiextensions.k8s.io", "CustomResourceDefinition"),
+    );
     definitions.apply(NAME, definition("greetings", "v1")).await?;
     definitions.until(NAME, "/status/conditions/1/reason", json!("InitialNamesAccepted")).await?;
     definitions.apply(RIVAL, definition("rivals", "v1")).await?;
@@ -100,23 +122,41 @@ async fn an_operator_works_from_installation_to_removal() -> Result<()> {
         maps: Collection::namespaced(&client, resource("", "ConfigMap")),
     });
     let Operator { greetings, maps } = &*operator;
-    let controller =
-        Controller::new_with(greetings.api.clone(), watcher::Config::default(), greetings.resource.clone());
-    tokio::spawn(controller.run(reconcile, |_, _, _| Action::requeue(POLL), operator.clone()).count());
+    let controller = Controller::new_with(
+        greetings.api.clone(),
+        watcher::Config::default(),
+        greetings.resource.clone(),
+    );
+    tokio::spawn(
+        controller.run(reconcile, |_, _, _| Action::requeue(POLL), operator.clone()).count(),
+    );
     greetings.apply("a", json!({"spec": {"text": "hello"}})).await?;
     maps.until("a", "/data/text", json!("hello")).await?;
 
     cluster.kill(&format!("m{}", cluster.leader().await? + 1))?;
     greetings.until("a", "/status/observedGeneration", json!(1)).await?;
-    greetings.apply("a", json!({"metadata": {"finalizers": ["example.com/kept"]}, "spec": {"text": "again"}})).await?;
+    greetings
+        .apply(
+            "a",
+            json!({"metadata": {"finalizers": ["example.com/kept"]}, "spec": {"text": "again"}}),
+        )
+        .await?;
     greetings.until("a", "/status/observedGeneration", json!(2)).await?;
 
     assert_eq!(
         definitions.apply(NAME, definition("greetings", "v2")).await?.data["status"]["storedVersions"],
         json!(["v1", "v2"])
     );
-    let migrations = Collection::cluster_wide(&client, resource("storagemigration.k8s.io", "StorageVersionMigration"));
-    migrations.apply("to-v2", json!({"spec": {"resource": {"group": "example.com", "resource": "greetings"}}})).await?;
+    let migrations = Collection::cluster_wide(
+        &client,
+        resource("storagemigration.k8s.io", "StorageVersionMigration"),
+    );
+    migrations
+        .apply(
+            "to-v2",
+            json!({"spec": {"resource": {"group": "example.com", "resource": "greetings"}}}),
+        )
+        .await?;
     migrations.until("to-v2", "/status/conditions/1/type", json!("Succeeded")).await?;
     definitions.until(NAME, "/status/storedVersions", json!(["v2"])).await?;
 

@@ -17,13 +17,20 @@ impl Checker for Acknowledged {
                 (Some(Outcome::Done { revision }), Command::Object(command)) => {
                     check_object(log, write, command, *revision, violations);
                 }
-                (Some(Outcome::Txn { revision, .. } | Outcome::LeaseEnded { revision, .. }), command)
-                    if *revision < write.floor =>
-                {
-                    violations.push(format!("{command:?} was done at {revision}, though {} was known", write.floor));
+                (
+                    Some(Outcome::Txn { revision, .. } | Outcome::LeaseEnded { revision, .. }),
+                    command,
+                ) if *revision < write.floor => {
+                    violations.push(format!(
+                        "{command:?} was done at {revision}, though {} was known",
+                        write.floor
+                    ));
                 }
                 (Some(Outcome::EpochOpened { epoch, revision }), _) if *revision < write.floor => {
-                    violations.push(format!("epoch {epoch} opened at {revision}, though {} was known", write.floor));
+                    violations.push(format!(
+                        "epoch {epoch} opened at {revision}, though {} was known",
+                        write.floor
+                    ));
                 }
                 _ => {}
             }
@@ -40,18 +47,25 @@ fn check_object(
 ) {
     let key = String::from_utf8_lossy(&command.key);
     if revision <= write.floor {
-        violations.push(format!("a write of {key} took revision {revision}, though {} was known", write.floor));
+        violations.push(format!(
+            "a write of {key} took revision {revision}, though {} was known",
+            write.floor
+        ));
     }
     let events = log.events.get(&revision).map_or(&[][..], Vec::as_slice);
     let kept = events.iter().any(|event| {
         let same = match &command.action {
             Action::Delete => event.deleted,
-            Action::Put(Payload::Object { json, .. } | Payload::Opaque(json)) => event.entry.same_as(json),
+            Action::Put(Payload::Object { json, .. } | Payload::Opaque(json)) => {
+                event.entry.same_as(json)
+            }
             Action::Put(_) => true,
         };
         *event.entry.key == *command.key && same
     });
     if !kept {
-        violations.push(format!("a write of {key} was acknowledged at revision {revision}; there is {events:?}"));
+        violations.push(format!(
+            "a write of {key} was acknowledged at revision {revision}; there is {events:?}"
+        ));
     }
 }

@@ -21,17 +21,24 @@ impl Checker for AppliedOnce {
             match first {
                 None => {
                     effects += usize::from(
-                        matches!(outcome, Outcome::Done { .. }) && !matches!(stamped.command, Command::History(_)),
+                        matches!(outcome, Outcome::Done { .. })
+                            && !matches!(stamped.command, Command::History(_)),
                     ) * stamped.command.object_writes().len().max(1);
-                    possible += usize::from(matches!(outcome, Outcome::Done { .. })) * charges(&stamped.command).len();
-                    possible += usize::from(matches!(outcome, Outcome::Txn { .. } | Outcome::LeaseEnded { .. }));
+                    possible += usize::from(matches!(outcome, Outcome::Done { .. }))
+                        * charges(&stamped.command).len();
+                    possible += usize::from(matches!(
+                        outcome,
+                        Outcome::Txn { .. } | Outcome::LeaseEnded { .. }
+                    ));
                     self.seen.insert(stamped.id, outcome.clone());
                 }
                 Some(first) if first == outcome || unknown => {}
-                Some(first) => violations.push(format!("{:?} came to {first:?}, then to {outcome:?}", stamped.id)),
+                Some(first) => violations
+                    .push(format!("{:?} came to {first:?}, then to {outcome:?}", stamped.id)),
             }
         }
-        let mut revisions: Vec<u64> = entry.applied.events.iter().map(|event| event.revision).collect();
+        let mut revisions: Vec<u64> =
+            entry.applied.events.iter().map(|event| event.revision).collect();
         revisions.dedup();
         if revisions.len() < effects || revisions.len() > effects + possible {
             let (index, taken) = (entry.index, revisions.len());

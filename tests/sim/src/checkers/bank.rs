@@ -20,13 +20,19 @@ impl Checker for Bank {
             if !event.entry.key.starts_with(ACCOUNTS.as_bytes()) {
                 continue;
             }
-            let balance =
-                std::str::from_utf8(&event.entry.value()).ok().and_then(|text| text.parse().ok()).unwrap_or(0);
+            let balance = std::str::from_utf8(&event.entry.value())
+                .ok()
+                .and_then(|text| text.parse().ok())
+                .unwrap_or(0);
             self.accounts.insert(event.entry.key_bytes(), balance);
             let ends = events.peek().is_none_or(|next| next.revision > event.revision);
-            let (sum, wanted) = (self.accounts.values().sum::<i64>(), OPENING * COUNT.cast_signed());
+            let (sum, wanted) =
+                (self.accounts.values().sum::<i64>(), OPENING * COUNT.cast_signed());
             if ends && sum != wanted {
-                violations.push(format!("at revision {} the accounts sum up to {sum}, not {wanted}", event.revision));
+                violations.push(format!(
+                    "at revision {} the accounts sum up to {sum}, not {wanted}",
+                    event.revision
+                ));
             }
         }
     }

@@ -25,7 +25,13 @@ pub trait Checker: Send {
     fn committed(&mut self, _entry: &CommittedEntry<'_>, _violations: &mut Vec<String>) {}
 
     /// The world has ended.
-    fn end(&mut self, _log: &CommittedLog, _history: &ClientHistory, _violations: &mut Vec<String>) {}
+    fn end(
+        &mut self,
+        _log: &CommittedLog,
+        _history: &ClientHistory,
+        _violations: &mut Vec<String>,
+    ) {
+    }
 }
 
 /// An entry as the first member applied it: what all members must agree on.

@@ -22,7 +22,8 @@ impl Checker for Epochs {
             match (&stamped.command, outcome) {
                 (Command::OpenEpoch { .. }, Outcome::EpochOpened { epoch, .. }) => {
                     if *epoch <= self.current {
-                        violations.push(format!("epoch {epoch} opened after epoch {}", self.current));
+                        violations
+                            .push(format!("epoch {epoch} opened after epoch {}", self.current));
                     }
                     self.current = *epoch;
                 }
@@ -34,8 +35,9 @@ impl Checker for Epochs {
                         .find(|epoch| *epoch != self.current)
                     {
                         let current = self.current;
-                        violations
-                            .push(format!("a command of epoch {epoch} took revision {revision} in epoch {current}"));
+                        violations.push(format!(
+                            "a command of epoch {epoch} took revision {revision} in epoch {current}"
+                        ));
                     }
                 }
                 _ => {}

@@ -15,26 +15,40 @@ pub struct History;
 
 impl Checker for History {
     fn end(&mut self, log: &CommittedLog, history: &ClientHistory, violations: &mut Vec<String>) {
-        let attributed = history.writes.iter().filter_map(|write| match (&write.outcome, &write.command) {
-            (Some(Outcome::Done { revision }), Command::Attributed(by, _)) => {
-                Some((*revision, &by.authors.first()?.user))
-            }
-            _ => None,
-        });
+        let attributed =
+            history.writes.iter().filter_map(|write| match (&write.outcome, &write.command) {
+                (Some(Outcome::Done { revision }), Command::Attributed(by, _)) => {
+                    Some((*revision, &by.authors.first()?.user))
+                }
+                _ => None,
+            });
         let users: BTreeMap<_, _> = attributed.collect();
         for list in &history.change_lists {
-            let events = log.events.range(list.after + 1..list.until + 1).flat_map(|(_, events)| events);
+            let events =
+                log.events.range(list.after + 1..list.until + 1).flat_map(|(_, events)| events);
             let objects = events.filter(|event| event.entry.spliced().is_some());
-            let expected: Vec<_> =
-                objects.map(|event| (event.revision, &event.entry.key[..], operation(event))).collect();
-            let found: Vec<_> =
-                list.changes.iter().map(|change| (change.revision, &change.key[..], change.operation)).collect();
+            let expected: Vec<_> = objects
+                .map(|event| (event.revision, &event.entry.key[..], operation(event)))
+                .collect();
+            let found: Vec<_> = list
+                .changes
+                .iter()
+                .map(|change| (change.revision, &change.key[..], change.operation))
+                .collect();
             if found != expected {
-                violations.push(format!("the history after revision {} has {found:?}, not {expected:?}", list.after));
+                violations.push(format!(
+                    "the history after revision {} has {found:?}, not {expected:?}",
+                    list.after
+                ));
             }
             for change in &list.changes {
-                if let Some(user) = users.get(&change.revision).filter(|user| ***user != change.user) {
-                    violations.push(format!("{user} wrote revision {}, not {:?}", change.revision, change.user));
+                if let Some(user) =
+                    users.get(&change.revision).filter(|user| ***user != change.user)
+                {
+                    violations.push(format!(
+                        "{user} wrote revision {}, not {:?}",
+                        change.revision, change.user
+                    ));
                 }
             }
         }

@@ -19,7 +19,9 @@ pub struct LeaseTime {
 impl Checker for LeaseTime {
     fn committed(&mut self, entry: &CommittedEntry<'_>, _violations: &mut Vec<String>) {
         for (stamped, outcome) in entry.commands.iter().zip(&entry.applied.outcomes) {
-            if let (Command::LeaseExpire { id, .. }, Outcome::LeaseEnded { .. }) = (&stamped.command, outcome) {
+            if let (Command::LeaseExpire { id, .. }, Outcome::LeaseEnded { .. }) =
+                (&stamped.command, outcome)
+            {
                 self.expired.insert(*id, entry.at_us);
             }
         }

@@ -17,11 +17,15 @@ pub struct Leases {
 
 impl Leases {
     fn ends(&mut self, id: i64, named: Option<(u64, u64)>) -> Option<String> {
-        let Some(grant) = self.grants.remove(&id) else { return Some(format!("lease {id} ended, and was not there")) };
+        let Some(grant) = self.grants.remove(&id) else {
+            return Some(format!("lease {id} ended, and was not there"));
+        };
         let (named, epoch) = named?;
         let stale = named != grant || epoch != self.epoch;
         let now = (grant, self.epoch);
-        stale.then(|| format!("lease {id} ended by grant {named} and epoch {epoch}, in force are {now:?}"))
+        stale.then(|| {
+            format!("lease {id} ended by grant {named} and epoch {epoch}, in force are {now:?}")
+        })
     }
 }
 
@@ -34,7 +38,9 @@ impl Checker for Leases {
             let wrong = match (&stamped.command, outcome) {
                 (Command::LeaseGrant { id, .. }, Outcome::LeaseGranted { grant, .. }) => {
                     let before = self.grants.insert(*id, *grant);
-                    before.map(|before| format!("lease {id} was granted while grant {before} of it lives"))
+                    before.map(|before| {
+                        format!("lease {id} was granted while grant {before} of it lives")
+                    })
                 }
                 (Command::LeaseRevoke { id }, Outcome::LeaseEnded { .. }) => self.ends(*id, None),
                 (Command::LeaseExpire { id, grant, epoch }, Outcome::LeaseEnded { .. }) => {
@@ -50,7 +56,10 @@ impl Checker for Leases {
         }
         for leased in entry.snapshot.range(b"leased/", None) {
             if !self.grants.contains_key(&leased.lease) && leased.lease != 0 {
-                violations.push(format!("{:?} is attached to lease {}, which is gone", leased.key, leased.lease));
+                violations.push(format!(
+                    "{:?} is attached to lease {}, which is gone",
+                    leased.key, leased.lease
+                ));
             }
         }
     }

@@ -41,7 +41,10 @@ impl Monitor {
             now_us: 0,
             log: CommittedLog { revision: 1, ..CommittedLog::default() },
             history: Arc::default(),
-            checkers: super::ALL.iter().map(|property| (property.name, (property.make)())).collect(),
+            checkers: super::ALL
+                .iter()
+                .map(|property| (property.name, (property.make)()))
+                .collect(),
             findings: Vec::new(),
             leaders: BTreeMap::new(),
             hash: 0,
@@ -94,7 +97,11 @@ impl Monitor {
     pub fn leads(&mut self, id: u64, term: u64) {
         let first = *self.leaders.entry(term).or_insert(id);
         if first != id {
-            self.report((id, 0), "a term has one leader", format!("m{first} leads term {term} too"));
+            self.report(
+                (id, 0),
+                "a term has one leader",
+                format!("m{first} leads term {term} too"),
+            );
         }
     }
 
@@ -107,12 +114,20 @@ impl Monitor {
         applied: &ApplyResult,
         after: &Snapshot,
     ) {
-        self.run_checkers(|checker, violations| checker.replica(process, at, Some(applied), after, violations));
+        self.run_checkers(|checker, violations| {
+            checker.replica(process, at, Some(applied), after, violations)
+        });
         if at.index != self.log.index + 1 {
             return;
         }
         self.log.index = at.index;
-        let entry = CommittedEntry { at_us: self.now_us, index: at.index, commands, applied, snapshot: after };
+        let entry = CommittedEntry {
+            at_us: self.now_us,
+            index: at.index,
+            commands,
+            applied,
+            snapshot: after,
+        };
         self.run_checkers(|checker, violations| checker.committed(&entry, violations));
         for event in &applied.events {
             let (revision, at_us, deleted) = (event.revision, self.now_us, event.deleted);
@@ -122,12 +137,15 @@ impl Monitor {
         self.log.revision = after.revision();
         self.log.floor = after.compacted();
         let hash = u64::try_from(after.hash() & u128::from(u64::MAX)).unwrap_or(0);
-        self.hash = (self.hash.rotate_left(7) ^ hash ^ after.revision()).wrapping_mul(0x2545_f491_4f6c_dd1d);
+        self.hash = (self.hash.rotate_left(7) ^ hash ^ after.revision())
+            .wrapping_mul(0x2545_f491_4f6c_dd1d);
     }
 
     /// A member loaded a whole state: from a snapshot, or from its disk at a start.
     pub fn loaded(&mut self, process: ProcessId, at: LogId, snapshot: &Snapshot) {
-        self.run_checkers(|checker, violations| checker.replica(process, at, None, snapshot, violations));
+        self.run_checkers(|checker, violations| {
+            checker.replica(process, at, None, snapshot, violations)
+        });
     }
 
     /// The world has ended: the clients' history is checked.

@@ -25,8 +25,10 @@ impl Checker for NotApplied {
             if let Some(value) = refused.iter().find(|value| event.entry.same_as(value)) {
                 let key = String::from_utf8_lossy(&event.entry.key);
                 let value = String::from_utf8_lossy(value);
-                violations
-                    .push(format!("{key} became {value} at {}, though its writer was told otherwise", event.revision));
+                violations.push(format!(
+                    "{key} became {value} at {}, though its writer was told otherwise",
+                    event.revision
+                ));
             }
         }
     }

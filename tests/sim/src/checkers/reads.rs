@@ -25,7 +25,8 @@ impl Checker for Reads {
                 for event in at {
                     match event.deleted {
                         true => live.remove(&event.entry.key[..]),
-                        false => live.insert(event.entry.key_bytes(), (event.revision, event.entry.bytes())),
+                        false => live
+                            .insert(event.entry.key_bytes(), (event.revision, event.entry.bytes())),
                     };
                 }
             }
@@ -34,10 +35,14 @@ impl Checker for Reads {
                 .range(read.prefix.clone()..)
                 .take_while(|(key, _)| key.starts_with(&read.prefix))
                 .map(|(key, (revision, value))| (key, revision, value));
-            if !expected.eq(read.entries.iter().map(|(key, revision, value)| (key, revision, value))) {
+            if !expected
+                .eq(read.entries.iter().map(|(key, revision, value)| (key, revision, value)))
+            {
                 let (level, revision) = (read.level, read.revision);
                 let shown: Vec<_> = read.entries.iter().map(|(key, at, _)| (key, at)).collect();
-                violations.push(format!("a read ({level:?}) at revision {revision} found {shown:?}, which was not so"));
+                violations.push(format!(
+                    "a read ({level:?}) at revision {revision} found {shown:?}, which was not so"
+                ));
             }
         }
     }
@@ -52,6 +57,8 @@ fn check_freshness(read: &Read, violations: &mut Vec<String>) {
     };
     if !fits {
         let (level, floor) = (read.level, read.floor);
-        violations.push(format!("a read ({level:?}) sent at {sent_us} us saw {revision}, though {floor} was known"));
+        violations.push(format!(
+            "a read ({level:?}) sent at {sent_us} us saw {revision}, though {floor} was known"
+        ));
     }
 }

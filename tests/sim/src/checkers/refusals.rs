@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use raft_state::{Action, Command, CommandId, Event, Expect, ObjectCommand, Outcome, Refusal, Revision};
+use raft_state::{
+    Action, Command, CommandId, Event, Expect, ObjectCommand, Outcome, Refusal, Revision,
+};
 
 use super::checker::{Checker, CommittedEntry, charges};
 
@@ -22,7 +24,9 @@ impl Refusals {
         match (command.expect, self.live.get(&command.key).copied(), &command.action) {
             (Expect::Absent, Some(mod_revision), _) => Some(Refusal::Exists { mod_revision }),
             (Expect::At(_), None, _) | (_, None, Action::Delete) => Some(Refusal::NotFound),
-            (Expect::At(at), Some(mod_revision), _) if at != mod_revision => Some(Refusal::Conflict { mod_revision }),
+            (Expect::At(at), Some(mod_revision), _) if at != mod_revision => {
+                Some(Refusal::Conflict { mod_revision })
+            }
             _ => None,
         }
     }
@@ -41,7 +45,8 @@ impl Checker for Refusals {
             {
                 self.record(event);
             }
-            let is_by_quota = matches!(outcome, Outcome::Refused(Refusal::Conflict { .. } | Refusal::NotFound));
+            let is_by_quota =
+                matches!(outcome, Outcome::Refused(Refusal::Conflict { .. } | Refusal::NotFound));
             let is_by_premise = matches!(
                 (&stamped.command, outcome),
                 (Command::Premised(..), Outcome::Refused(Refusal::FALSE_PREMISE))
@@ -61,7 +66,10 @@ impl Checker for Refusals {
         }
         events.for_each(|event| self.record(event));
         while let Some(quota) = self.charged.pop_first() {
-            violations.push(format!("entry {} has charged {quota:?}, and has not written it", entry.index));
+            violations.push(format!(
+                "entry {} has charged {quota:?}, and has not written it",
+                entry.index
+            ));
         }
     }
 }
@@ -77,14 +85,19 @@ impl Refusals {
 
     fn check(&self, writes: &[ObjectCommand], outcome: &Outcome, violations: &mut Vec<String>) {
         let expected = writes.iter().find_map(|write| self.expected(write));
-        let stale = matches!(outcome, Outcome::Refused(Refusal::StaleEpoch { .. } | Refusal::OutcomeUnknown));
+        let stale = matches!(
+            outcome,
+            Outcome::Refused(Refusal::StaleEpoch { .. } | Refusal::OutcomeUnknown)
+        );
         let fits = match (&expected, outcome) {
             (None, Outcome::Done { .. }) => true,
             (Some(expected), Outcome::Refused(refusal)) => expected == refusal || stale,
             _ => stale,
         };
         if !fits {
-            violations.push(format!("{writes:?} came to {outcome:?}, expected was {expected:?} (none: done)"));
+            violations.push(format!(
+                "{writes:?} came to {outcome:?}, expected was {expected:?} (none: done)"
+            ));
         }
     }
 }

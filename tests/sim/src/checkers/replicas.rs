@@ -41,7 +41,9 @@ fn digest(events: &[Event]) -> u64 {
         hasher.update(&event.entry.key);
         hasher.update(&event.entry.value());
         hasher.update(&[u8::from(event.deleted)]);
-        hasher.update(&event.previous.as_ref().map_or(0, |previous| previous.mod_revision).to_le_bytes());
+        hasher.update(
+            &event.previous.as_ref().map_or(0, |previous| previous.mod_revision).to_le_bytes(),
+        );
     }
     hasher.digest()
 }
@@ -62,17 +64,24 @@ impl Checker for Replicas {
             compacted: after.compacted(),
             hash: after.hash(),
         };
-        let (first, known) = self.states.entry(at.index).or_insert_with(|| (process, summary.clone()));
+        let (first, known) =
+            self.states.entry(at.index).or_insert_with(|| (process, summary.clone()));
         if *known != summary {
-            violations
-                .push(format!("at index {} m{} has {known:?}, m{} has {summary:?}", at.index, first.0, process.0));
+            violations.push(format!(
+                "at index {} m{} has {known:?}, m{} has {summary:?}",
+                at.index, first.0, process.0
+            ));
         }
         let Some(applied) = applied else { return };
-        let result = EntryResult { outcomes: applied.outcomes.clone(), events: digest(&applied.events) };
-        let (first, known) = self.results.entry(at.index).or_insert_with(|| (process, result.clone()));
+        let result =
+            EntryResult { outcomes: applied.outcomes.clone(), events: digest(&applied.events) };
+        let (first, known) =
+            self.results.entry(at.index).or_insert_with(|| (process, result.clone()));
         if *known != result {
-            violations
-                .push(format!("entry {} came to {known:?} at m{}, to {result:?} at m{}", at.index, first.0, process.0));
+            violations.push(format!(
+                "entry {} came to {known:?} at m{}, to {result:?} at m{}",
+                at.index, first.0, process.0
+            ));
         }
     }
 }

@@ -30,7 +30,11 @@ impl Checker for Revisions {
             }
         }
         if entry.snapshot.revision() != self.0 {
-            violations.push(format!("the state is at {}, its last event at {}", entry.snapshot.revision(), self.0));
+            violations.push(format!(
+                "the state is at {}, its last event at {}",
+                entry.snapshot.revision(),
+                self.0
+            ));
         }
     }
 }

@@ -23,7 +23,9 @@ impl Checker for Rights {
                     self.is_granted = write.action != Action::Delete;
                 }
                 Command::Premised(..) if self.seen.insert(stamped.id) && !self.is_granted => {
-                    violations.push(format!("a write took revision {revision} after its right had ended"));
+                    violations.push(format!(
+                        "a write took revision {revision} after its right had ended"
+                    ));
                 }
                 _ => {}
             }

@@ -15,7 +15,10 @@ impl Checker for Watches {
     fn end(&mut self, log: &CommittedLog, history: &ClientHistory, violations: &mut Vec<String>) {
         for (number, watch) in history.watches.iter().enumerate() {
             if let Some(text) = check(log, watch) {
-                violations.push(format!("watch {number} of {}: {text}", String::from_utf8_lossy(&watch.prefix)));
+                violations.push(format!(
+                    "watch {number} of {}: {text}",
+                    String::from_utf8_lossy(&watch.prefix)
+                ));
             }
         }
     }
@@ -51,15 +54,22 @@ fn check(log: &CommittedLog, watch: &Watch) -> Option<String> {
                 if *progress < have {
                     return Some(format!("progress {progress} was told after revision {have}"));
                 }
-                if let Some(missing) = expected.get(next).filter(|event| event.revision <= *progress) {
-                    return Some(format!("progress {progress} was told, but revision {} was not", missing.revision));
+                if let Some(missing) =
+                    expected.get(next).filter(|event| event.revision <= *progress)
+                {
+                    return Some(format!(
+                        "progress {progress} was told, but revision {} was not",
+                        missing.revision
+                    ));
                 }
                 have = *progress;
             }
             WatchItem::Compacted(after, floor) => {
                 if after >= floor || *floor > log.floor {
                     let known = log.floor;
-                    return Some(format!("it was told that {after} is below the floor {floor}; the floor is {known}"));
+                    return Some(format!(
+                        "it was told that {after} is below the floor {floor}; the floor is {known}"
+                    ));
                 }
             }
         }
@@ -69,7 +79,10 @@ fn check(log: &CommittedLog, watch: &Watch) -> Option<String> {
 
 fn differs(wanted: &Event, event: &Event) -> Option<String> {
     if event.revision != wanted.revision || event.entry.key != wanted.entry.key {
-        return Some(format!("revision {} came where {} was next", event.revision, wanted.revision));
+        return Some(format!(
+            "revision {} came where {} was next",
+            event.revision, wanted.revision
+        ));
     }
     let previous = |event: &Event| event.previous.as_ref().map(|p| (p.mod_revision, p.bytes()));
     let same = event.deleted == wanted.deleted

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use raft_state::history::{ChangePage, StoredChange};
 use raft_state::{
-    ClusterMetadataChange, Keyring, Lease, Outcome, Revision, RevisionKey, Scalars, State, StateDelta, VersionRecord,
+    ClusterMetadataChange, Keyring, Lease, Outcome, Revision, RevisionKey, Scalars, State,
+    StateDelta, VersionRecord,
 };
 use tests_solo::HistoryImage;
 
@@ -67,7 +68,9 @@ impl StateImage {
         let dead: Vec<(RevisionKey, Option<RevisionKey>, bool)> = self
             .records
             .range(first..RevisionKey { revision: to + 1, sub: 0 })
-            .map(|(place, record)| (*place, record.previous, record.payload.is_none() && place.revision < to))
+            .map(|(place, record)| {
+                (*place, record.previous, record.payload.is_none() && place.revision < to)
+            })
             .collect();
         for (place, previous, is_deletion) in dead {
             if let Some(previous) = previous {
@@ -97,7 +100,8 @@ impl StateImage {
         for (boot, mark) in &self.marks {
             state.load_low_water(*boot, *mark);
         }
-        (state.finish_load(self.scalars) && state.load_history(&mut self.history.clone()).is_ok()).then_some(state)
+        (state.finish_load(self.scalars) && state.load_history(&mut self.history.clone()).is_ok())
+            .then_some(state)
     }
 
     /// A stored version.

@@ -52,7 +52,10 @@ impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
         if !self.queued.swap(true, Ordering::Relaxed) {
             let ready = self.ready.clone();
-            ready.lock().unwrap_or_else(PoisonError::into_inner).insert((self.slot, self.number), self);
+            ready
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .insert((self.slot, self.number), self);
         }
     }
 }
@@ -71,7 +74,14 @@ pub struct Tasks {
 impl Tasks {
     /// No tasks yet.
     pub fn new(rng: Rng) -> Self {
-        Self { spawner: Spawner::default(), slots: Vec::new(), free: Vec::new(), ready: Arc::default(), count: 0, rng }
+        Self {
+            spawner: Spawner::default(),
+            slots: Vec::new(),
+            free: Vec::new(),
+            ready: Arc::default(),
+            count: 0,
+            rng,
+        }
     }
 
     /// A handle that spawns tasks.
@@ -80,7 +90,8 @@ impl Tasks {
     }
 
     fn adopt_spawned(&mut self) {
-        let fresh = std::mem::take(&mut *self.spawner.fresh.lock().unwrap_or_else(PoisonError::into_inner));
+        let fresh =
+            std::mem::take(&mut *self.spawner.fresh.lock().unwrap_or_else(PoisonError::into_inner));
         for task in fresh {
             let slot = self.free.pop().unwrap_or_else(|| {
                 self.slots.push(None);
@@ -102,11 +113,15 @@ impl Tasks {
             let mut ready = self.ready.lock().unwrap_or_else(PoisonError::into_inner);
             // A task that has ended may have been woken once more, or not: that must not count as a draw.
             ready.retain(|_, waker| {
-                self.slots[waker.slot].as_ref().is_some_and(|(_, current)| Arc::ptr_eq(current, waker))
+                self.slots[waker.slot]
+                    .as_ref()
+                    .is_some_and(|(_, current)| Arc::ptr_eq(current, waker))
             });
-            let goes_on =
-                |slot: usize| self.slots[slot].as_ref().is_some_and(|(task, _)| skew_us(task.process.0).is_some());
-            let runnable: Vec<(usize, u64)> = ready.keys().copied().filter(|(slot, _)| goes_on(*slot)).collect();
+            let goes_on = |slot: usize| {
+                self.slots[slot].as_ref().is_some_and(|(task, _)| skew_us(task.process.0).is_some())
+            };
+            let runnable: Vec<(usize, u64)> =
+                ready.keys().copied().filter(|(slot, _)| goes_on(*slot)).collect();
             let drawn = self.rng.pick(&runnable).and_then(|key| ready.remove(key));
             match drawn {
                 Some(waker) => waker,

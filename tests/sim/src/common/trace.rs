@@ -20,7 +20,11 @@ pub struct Step {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (s, us) = (self.at_us / 1_000_000, self.at_us % 1_000_000);
-        write!(f, "{s:>4}.{us:06}  m{:<3} {:<22} {:>8} {:>8}", self.machine, self.what, self.a, self.b)
+        write!(
+            f,
+            "{s:>4}.{us:06}  m{:<3} {:<22} {:>8} {:>8}",
+            self.machine, self.what, self.a, self.b
+        )
     }
 }
 
@@ -35,7 +39,8 @@ impl Trace {
     /// Adds a step.
     pub fn add(&mut self, step: Step) {
         let mut hash = self.hash;
-        let word = step.what.bytes().fold(0_u64, |h, b| h.wrapping_mul(31).wrapping_add(u64::from(b)));
+        let word =
+            step.what.bytes().fold(0_u64, |h, b| h.wrapping_mul(31).wrapping_add(u64::from(b)));
         for part in [step.at_us, step.machine, word, step.a, step.b] {
             hash = (hash.rotate_left(5) ^ part).wrapping_mul(0x517c_c1b7_2722_0a95);
         }

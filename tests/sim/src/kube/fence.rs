@@ -37,7 +37,12 @@ pub struct Fence {
 impl Fence {
     /// A fence without pods.
     pub fn new(is_stopped: Arc<AtomicBool>, clock_percent: u64) -> Self {
-        Self { is_stopped, clock_percent: clock_percent.cast_signed(), sent_us: 0, leases: BTreeMap::new() }
+        Self {
+            is_stopped,
+            clock_percent: clock_percent.cast_signed(),
+            sent_us: 0,
+            leases: BTreeMap::new(),
+        }
     }
 
     /// Whether the agent hangs.
@@ -50,26 +55,46 @@ impl Fence {
     }
 
     /// Renews the node's Lease when that is due, or when a pod waits for its fence.
-    pub async fn renew(&mut self, user: &mut User, name: &str, uid: &str, pods: &mut BTreeMap<String, PodWorker>) {
+    pub async fn renew(
+        &mut self,
+        user: &mut User,
+        name: &str,
+        uid: &str,
+        pods: &mut BTreeMap<String, PodWorker>,
+    ) {
         let cluster = user.cluster.clone();
-        if cluster.clock.now_us() < self.sent_us + RENEW_US && pods.keys().all(|uid| self.leases.contains_key(uid)) {
+        if cluster.clock.now_us() < self.sent_us + RENEW_US
+            && pods.keys().all(|uid| self.leases.contains_key(uid))
+        {
             return;
         }
         self.sent_us = cluster.clock.now_us();
         let (sent_us, namespace) = (self.now_us(&cluster), LEASE_NAMESPACE.to_owned());
-        let address = Address { group: "coordination.k8s.io", plural: "leases", namespace, name: name.to_owned() };
+        let address = Address {
+            group: "coordination.k8s.io",
+            plural: "leases",
+            namespace,
+            name: name.to_owned(),
+        };
         let patch = fencing_renewal(name, uid, wall_us()).into_json();
         match user.call(&address, Verb::Merge { subresource: "", patch, at: None }).await {
             Some(Ok(_)) => {}
             Some(Err(status)) if status.reason == StatusReason::NotFound => {
-                return drop(user.call(&address, Verb::Create(lease(name, uid, wall_us()).into_json())).await);
+                return drop(
+                    user.call(&address, Verb::Create(lease(name, uid, wall_us()).into_json()))
+                        .await,
+                );
             }
             _ => return,
         }
         let now_us = self.now_us(&cluster);
         for (uid, worker) in pods {
-            let failover = fencing::failover(&worker.pod).expect("the pods of a fencing node ask for a failover");
-            let lease = self.leases.entry(uid.clone()).or_insert(PodLease { failover, renewed_us: sent_us });
+            let failover = fencing::failover(&worker.pod)
+                .expect("the pods of a fencing node ask for a failover");
+            let lease = self
+                .leases
+                .entry(uid.clone())
+                .or_insert(PodLease { failover, renewed_us: sent_us });
             *lease = lease.renewed(sent_us, now_us);
             worker.observed.fencing = Some(Fencing::Promised);
         }
@@ -90,7 +115,11 @@ impl Fence {
         let killed_us = (lease.kill_at_us() * 100 / self.clock_percent).cast_unsigned();
         cluster.with_history(|history| {
             if worker.observed.instances.iter().any(Instance::alive) {
-                let run = PodRun { name: worker.pod.metadata().name().to_owned(), from_us: now_us, until_us: now_us };
+                let run = PodRun {
+                    name: worker.pod.metadata().name().to_owned(),
+                    from_us: now_us,
+                    until_us: now_us,
+                };
                 history.pod_runs.entry(uid.to_owned()).or_insert(run).until_us = killed_us;
             } else if let Some(run) = history.pod_runs.get_mut(uid) {
                 run.until_us = run.until_us.min(now_us);

@@ -61,14 +61,25 @@ pub fn start_in_pool(cluster: &Arc<Cluster>, rng: Rng, number: u64, pool: Option
 }
 
 /// Starts a node that fences its pods. Returns the switch that stops its agent.
-pub fn start_fencing(cluster: &Arc<Cluster>, mut rng: Rng, number: u64, pool: &'static str) -> Arc<AtomicBool> {
+pub fn start_fencing(
+    cluster: &Arc<Cluster>,
+    mut rng: Rng,
+    number: u64,
+    pool: &'static str,
+) -> Arc<AtomicBool> {
     let is_stopped = Arc::<AtomicBool>::default();
     let fence = Fence::new(is_stopped.clone(), rng.between(90, 110));
     spawn(cluster, rng, number, Some(pool), Some(fence));
     is_stopped
 }
 
-fn spawn(cluster: &Arc<Cluster>, rng: Rng, number: u64, pool: Option<&'static str>, fence: Option<Fence>) {
+fn spawn(
+    cluster: &Arc<Cluster>,
+    rng: Rng,
+    number: u64,
+    pool: Option<&'static str>,
+    fence: Option<Fence>,
+) {
     let machine = Machine {
         name: format!("{}{number}", pool.unwrap_or("n")),
         address: format!("10.1.0.{number}"),
@@ -78,7 +89,16 @@ fn spawn(cluster: &Arc<Cluster>, rng: Rng, number: u64, pool: Option<&'static st
         version: "simulated".to_owned(),
     };
     let user = User::new(cluster.clone(), rng, "node");
-    let node = Node { user, machine, pool, pods: BTreeMap::new(), read: BTreeMap::new(), seen: 0, ready_at: 0, fence };
+    let node = Node {
+        user,
+        machine,
+        pool,
+        pods: BTreeMap::new(),
+        read: BTreeMap::new(),
+        seen: 0,
+        ready_at: 0,
+        fence,
+    };
     cluster.spawner.spawn(WORLD, node.run());
 }
 
@@ -89,7 +109,11 @@ impl Node {
             if self.fence.as_ref().is_some_and(Fence::is_stopped) {
                 continue;
             }
-            let Some(snapshot) = self.user.read().filter(|snapshot| snapshot.revision() >= self.seen) else { continue };
+            let Some(snapshot) =
+                self.user.read().filter(|snapshot| snapshot.revision() >= self.seen)
+            else {
+                continue;
+            };
             let has_changed = snapshot.revision() > self.seen;
             self.seen = snapshot.revision();
             self.report_itself(&snapshot).await;
@@ -107,7 +131,12 @@ impl Node {
     /// Registers the node, and reports it ready when its status says otherwise.
     async fn report_itself(&mut self, snapshot: &Snapshot) {
         let key = format!("/registry/core/nodes/{}", self.machine.name);
-        let target = Address { group: "", plural: "nodes", namespace: String::new(), name: self.machine.name.clone() };
+        let target = Address {
+            group: "",
+            plural: "nodes",
+            namespace: String::new(),
+            name: self.machine.name.clone(),
+        };
         let verb = match snapshot.get(key.as_bytes()) {
             None => Verb::Create(self.object()),
             Some(entry) if entry.mod_revision == self.ready_at => return,
@@ -128,7 +157,9 @@ impl Node {
 
     async fn renew_lease(&mut self, snapshot: &Snapshot) {
         let (Some(fence), name) = (&mut self.fence, &self.machine.name) else { return };
-        let Some(entry) = snapshot.get(format!("/registry/core/nodes/{name}").as_bytes()) else { return };
+        let Some(entry) = snapshot.get(format!("/registry/core/nodes/{name}").as_bytes()) else {
+            return;
+        };
         let node: Value = api_json::from_slice(&entry.value()).unwrap_or_default();
         fence.renew(&mut self.user, name, text(&node["metadata"], "uid"), &mut self.pods).await;
         self.pods.iter().for_each(|(uid, pod)| fence.record(&self.user.cluster, uid, pod));
@@ -149,7 +180,11 @@ impl Node {
         let prefix = [PODS, self.pool.unwrap_or(NAMESPACE).as_bytes(), b"/"].concat();
         for entry in snapshot.range(&prefix, None) {
             existing.insert(entry.key_bytes());
-            if self.read.get(&entry.key[..]).is_some_and(|(revision, _)| *revision == entry.mod_revision) {
+            if self
+                .read
+                .get(&entry.key[..])
+                .is_some_and(|(revision, _)| *revision == entry.mod_revision)
+            {
                 continue;
             }
             let value: Value = api_json::from_slice(&entry.value()).unwrap_or_default();
@@ -161,7 +196,8 @@ impl Node {
             self.read.insert(entry.key_bytes(), (entry.mod_revision, uid));
         }
         self.read.retain(|key, _| existing.contains(key));
-        let ours: BTreeSet<&String> = self.read.values().filter_map(|(_, uid)| uid.as_ref()).collect();
+        let ours: BTreeSet<&String> =
+            self.read.values().filter_map(|(_, uid)| uid.as_ref()).collect();
         self.pods.retain(|uid, _| ours.contains(uid));
     }
 
@@ -178,7 +214,12 @@ impl Node {
         let target = Address { namespace, ..address("", "pods", pod.pod.metadata().name()) };
         let status = pod.status(&self.machine.address);
         let verb = if pod.is_over() {
-            Verb::Delete { uid: Some(uid.to_owned()), at: None, grace_period_s: Some(0), propagation: None }
+            Verb::Delete {
+                uid: Some(uid.to_owned()),
+                at: None,
+                grace_period_s: Some(0),
+                propagation: None,
+            }
         } else if status == pod.reported {
             return;
         } else {
@@ -190,7 +231,9 @@ impl Node {
         match answer {
             // A pod that is gone, or another of the same name, shows at the next read.
             Some(Ok(_)) => pod.reported = status,
-            Some(Err(error)) if matches!(error.reason, StatusReason::NotFound | StatusReason::Conflict) => {
+            Some(Err(error))
+                if matches!(error.reason, StatusReason::NotFound | StatusReason::Conflict) =>
+            {
                 pod.reported = status
             }
             _ => {}

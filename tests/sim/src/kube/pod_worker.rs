@@ -40,7 +40,9 @@ impl PodWorker {
         for (_, outcome) in self.pending.drain(..due).collect::<Vec<_>>() {
             match outcome {
                 Outcome::Done(action) => self.finish(action, now_us, rng),
-                Outcome::Ready(id) => self.running(&id).for_each(|instance| instance.health.ready = true),
+                Outcome::Ready(id) => {
+                    self.running(&id).for_each(|instance| instance.health.ready = true)
+                }
                 Outcome::Exited(id, code) => self.exit(&id, code),
             }
         }
@@ -58,7 +60,13 @@ impl PodWorker {
     /// The node's part of the pod's status.
     pub fn status(&self, host_ip: &str) -> PodStatus {
         let (previous, now_us) = (&self.reported, wall_us());
-        let context = report::Context { previous, host_ip, runtime: "simulated", resize_pending: None, now_us };
+        let context = report::Context {
+            previous,
+            host_ip,
+            runtime: "simulated",
+            resize_pending: None,
+            now_us,
+        };
         report::status(&self.pod, &self.observed, context)
     }
 
@@ -71,13 +79,17 @@ impl PodWorker {
                 self.observed.sandboxes.insert(0, Sandbox { id, attempt, ready: true, ips });
             }
             Action::Start { name, attempt, backoff_us } => {
-                let (id, ready_at_us) = (format!("{name}{attempt}"), now_us + rng.between(1_000, STEP_US));
+                let (id, ready_at_us) =
+                    (format!("{name}{attempt}"), now_us + rng.between(1_000, STEP_US));
                 self.pending.push((ready_at_us, Outcome::Ready(id.clone())));
                 if self.pod.spec().restart_policy() == Some(RestartPolicy::Never) {
-                    let exited = Outcome::Exited(id.clone(), rng.permille(FAILURES_PERMILLE).into());
+                    let exited =
+                        Outcome::Exited(id.clone(), rng.permille(FAILURES_PERMILLE).into());
                     self.pending.push((ready_at_us + 2 * STEP_US, exited));
                 }
-                self.observed.instances.insert(0, Instance { id, attempt, backoff_us, ..self.started(name) });
+                self.observed
+                    .instances
+                    .insert(0, Instance { id, attempt, backoff_us, ..self.started(name) });
             }
             Action::PreStop(id) => drop(self.observed.pre_stopped.insert(id)),
             Action::Stop { id, .. } => self.exit(&id, 0),
@@ -85,7 +97,10 @@ impl PodWorker {
             Action::Remove(id) => self.observed.instances.retain(|instance| instance.id != id),
             Action::RemoveSandbox(id) => self.observed.sandboxes.retain(|sandbox| sandbox.id != id),
             Action::Release => {
-                assert!(!self.observed.instances.iter().any(Instance::alive), "a pod is released while it runs");
+                assert!(
+                    !self.observed.instances.iter().any(Instance::alive),
+                    "a pod is released while it runs"
+                );
                 self.observed.released = true;
             }
         }
@@ -109,12 +124,16 @@ impl PodWorker {
     }
 
     fn running(&mut self, id: &str) -> impl Iterator<Item = &mut Instance> {
-        self.observed.instances.iter_mut().filter(move |instance| instance.id == id && instance.alive())
+        self.observed
+            .instances
+            .iter_mut()
+            .filter(move |instance| instance.id == id && instance.alive())
     }
 
     fn exit(&mut self, id: &str, code: i32) {
         for instance in self.running(id) {
-            (instance.state, instance.exit_code, instance.finished_us) = (State::Exited, code, wall_us());
+            (instance.state, instance.exit_code, instance.finished_us) =
+                (State::Exited, code, wall_us());
         }
     }
 }

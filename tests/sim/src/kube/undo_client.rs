@@ -71,7 +71,8 @@ fn get(snapshot: &Snapshot, address: &Address) -> Result<Value, Error> {
     let kind = registry::by_plural(address.group, address.plural).expect("a built-in kind");
     let key = kind.key(&address.namespace, &address.name);
     if address.name.is_empty() {
-        let items: Vec<Value> = snapshot.range(key.as_bytes(), None).map(|entry| parse(&entry.value())).collect();
+        let items: Vec<Value> =
+            snapshot.range(key.as_bytes(), None).map(|entry| parse(&entry.value())).collect();
         return Ok(json!({"items": items}));
     }
     let found = snapshot.get(key.as_bytes()).map(|entry| parse(&entry.value()));
@@ -92,10 +93,21 @@ fn changes(reader: &mut HistoryReader<'_>, namespace: &str, since: u64) -> Resul
         let about = meta(if object.is_null() { &previous } else { &object });
         let parts: Vec<&str> = str::from_utf8(&change.key)?.split('/').collect();
         let group = if parts[2] == "core" { "" } else { parts[2] }.to_owned();
-        let (key, uid) =
-            (Key { group, ..Key::core(parts[3], about.namespace(), about.name()) }, about.uid().to_owned());
+        let (key, uid) = (
+            Key { group, ..Key::core(parts[3], about.namespace(), about.name()) },
+            about.uid().to_owned(),
+        );
         let (user, client) = (change.user, change.client);
-        changes.push(Change { revision: after, user, client, key, uid, previous, object, ..Change::default() });
+        changes.push(Change {
+            revision: after,
+            user,
+            client,
+            key,
+            uid,
+            previous,
+            object,
+            ..Change::default()
+        });
     }
     changes.retain(|change| !change.is_event());
     Ok(changes)
@@ -119,7 +131,10 @@ impl UndoClient {
         connection.clone().ok_or_else(|| unanswered("no member serves"))
     }
 
-    async fn leaving_on_failure<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    async fn leaving_on_failure<T>(
+        &self,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
         let answer = request.await;
         if answer.as_ref().is_err_and(|error| ![404, 409].contains(&error.code)) {
             *self.connection.lock().unwrap_or_else(PoisonError::into_inner) = None;
@@ -136,7 +151,13 @@ impl UndoClient {
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let verb = match request {
             Request::Get => {
-                return get(&store.read(ReadLevel::Linearizable, self.deadline()).await.map_err(unanswered)?, &address);
+                return get(
+                    &store
+                        .read(ReadLevel::Linearizable, self.deadline())
+                        .await
+                        .map_err(unanswered)?,
+                    &address,
+                );
             }
             _ if self.program != "user" && self.draw(|rng| rng.permille(LOST_PERMILLE)) => {
                 return Err(unanswered("lost"));
@@ -148,7 +169,8 @@ impl UndoClient {
             Request::Update(object) => Verb::Update(object.clone()),
             Request::Delete(options) => Verb::Delete {
                 uid: text(&options["preconditions"]["uid"]),
-                at: text(&options["preconditions"]["resourceVersion"]).and_then(|at| at.parse().ok()),
+                at: text(&options["preconditions"]["resourceVersion"])
+                    .and_then(|at| at.parse().ok()),
                 grace_period_s: None,
                 propagation: ["Background", "Foreground", "Orphan"]
                     .into_iter()
@@ -162,7 +184,10 @@ impl UndoClient {
             deadline: self.deadline(),
             trusted: false,
         };
-        let api = api_rest::Api::new(store.clone(), Config { all_keep_history: Arc::new(|| true), ..super::config() });
+        let api = api_rest::Api::new(
+            store.clone(),
+            Config { all_keep_history: Arc::new(|| true), ..super::config() },
+        );
         match api.call(&caller, &address, verb).await {
             Err(status) => Err(Error { code: status.code, message: status.message.clone() }),
             Ok(_) if matches!(request, Request::Delete(_)) => Ok(Value::Null),
@@ -172,7 +197,11 @@ impl UndoClient {
 }
 
 impl Api for UndoClient {
-    fn send<'a>(&'a self, path: &'a str, request: Request<'a>) -> BoxFuture<'a, Result<Value, Error>> {
+    fn send<'a>(
+        &'a self,
+        path: &'a str,
+        request: Request<'a>,
+    ) -> BoxFuture<'a, Result<Value, Error>> {
         Box::pin(self.leaving_on_failure(Box::pin(self.serve(path, request))))
     }
 
@@ -184,12 +213,15 @@ impl Api for UndoClient {
     ) -> BoxFuture<'a, Result<Changes, Error>> {
         Box::pin(self.leaving_on_failure(async move {
             let store = self.member()?;
-            let live = store.read(ReadLevel::Linearizable, self.deadline()).await.map_err(unanswered)?;
+            let live =
+                store.read(ReadLevel::Linearizable, self.deadline()).await.map_err(unanswered)?;
             let mut found = Ok(Vec::new());
-            store.history_table().ok_or_else(|| unanswered("the member has stopped"))?.read(&mut |rows| {
-                let mut reader = HistoryReader::new(rows, &live).expect("memory is readable");
-                found = changes(&mut reader, key.home(), revision);
-            });
+            store.history_table().ok_or_else(|| unanswered("the member has stopped"))?.read(
+                &mut |rows| {
+                    let mut reader = HistoryReader::new(rows, &live).expect("memory is readable");
+                    found = changes(&mut reader, key.home(), revision);
+                },
+            );
             Ok((found.map_err(unanswered)?, live.revision()))
         }))
     }

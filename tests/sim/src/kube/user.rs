@@ -46,7 +46,11 @@ impl User {
     }
 
     /// Calls the API through a member; `None` when none serves.
-    pub async fn call(&mut self, address: &Address, verb: Verb) -> Option<Result<Revision, Status>> {
+    pub async fn call(
+        &mut self,
+        address: &Address,
+        verb: Verb,
+    ) -> Option<Result<Revision, Status>> {
         let store = self.cluster.pick(&mut self.rng)?;
         let clock = &self.cluster.clock;
         let caller = Caller {

@@ -34,7 +34,11 @@ impl StateFiles {
 }
 
 impl History for StateFiles {
-    fn versions_at(&self, later: Vec<RevisionKey>, revision: Revision) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
+    fn versions_at(
+        &self,
+        later: Vec<RevisionKey>,
+        revision: Revision,
+    ) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
         Box::pin(async move {
             self.clock.sleep(200).await;
             self.with(|checkpoint| walk_back(&later, revision, |at| checkpoint.state.version(at)))
@@ -103,10 +107,11 @@ impl Disk {
             Write::Truncate { from } => self.log.truncate_from(from),
             Write::Purge { to } => self.log.purge_to(to),
             Write::Install(checkpoint) => {
-                let rest = match self.log.id_at(checkpoint.applied.index) == Some(checkpoint.applied) {
-                    true => self.log.from(checkpoint.applied.index + 1, usize::MAX),
-                    false => Vec::new(),
-                };
+                let rest =
+                    match self.log.id_at(checkpoint.applied.index) == Some(checkpoint.applied) {
+                        true => self.log.from(checkpoint.applied.index + 1, usize::MAX),
+                        false => Vec::new(),
+                    };
                 self.log = Log::above(checkpoint.applied);
                 for entry in rest {
                     self.log.push(entry);
@@ -147,7 +152,13 @@ impl Disk {
         }
         let config = self.checkpoint.config.clone();
         (
-            Recovered { term: self.term, voted_for: self.voted_for, log, config, applied: applied.index },
+            Recovered {
+                term: self.term,
+                voted_for: self.voted_for,
+                log,
+                config,
+                applied: applied.index,
+            },
             self.checkpoint.clone(),
         )
     }

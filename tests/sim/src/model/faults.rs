@@ -11,7 +11,11 @@ pub static ALL: &[Fault<World>] = &[
     Fault { name: "crash the leader", begin: crash_leader, end: restart },
     Fault { name: "power loss", begin: crash_all, end: restart },
     Fault { name: "quick restarts", begin: quick_restarts, end: restart },
-    Fault { name: "fickle voters", begin: |w, _, _| w.restarts_voters = true, end: |w, _| w.restarts_voters = false },
+    Fault {
+        name: "fickle voters",
+        begin: |w, _, _| w.restarts_voters = true,
+        end: |w, _| w.restarts_voters = false,
+    },
     Fault { name: "halves", begin: halves, end: |w, _| w.network.restore() },
     Fault { name: "one way", begin: one_way, end: |w, _| w.network.restore() },
     Fault { name: "leader alone", begin: leader_alone, end: |w, _| w.network.restore() },
@@ -70,7 +74,8 @@ fn cut_between(world: &mut World, left: &[MemberId], right: &[MemberId]) {
 }
 
 fn halves(world: &mut World, rng: &mut Rng, _: u64) {
-    let (left, right): (Vec<MemberId>, Vec<MemberId>) = world.ids().into_iter().partition(|_| rng.permille(500));
+    let (left, right): (Vec<MemberId>, Vec<MemberId>) =
+        world.ids().into_iter().partition(|_| rng.permille(500));
     cut_between(world, &left, &right);
 }
 
@@ -137,7 +142,9 @@ fn pause_leader(world: &mut World, _: &mut Rng, length_us: u64) {
 }
 
 fn clock_jump(world: &mut World, rng: &mut Rng, _: u64) {
-    let jump_us = *rng.pick(&[-3_600_000_000, -5_000_000, 5_000_000, 60_000_000, 86_400_000_000]).unwrap_or(&0);
+    let jump_us = *rng
+        .pick(&[-3_600_000_000, -5_000_000, 5_000_000, 60_000_000, 86_400_000_000])
+        .unwrap_or(&0);
     let ids = world.ids();
     if let Some(machine) = rng.pick(&ids).and_then(|id| world.machines.get_mut(id)) {
         machine.skew_us = jump_us;

@@ -260,7 +260,9 @@ impl Process {
                 self.refused.extend(due.into_iter().filter(|_| !taken));
             }
             Some(leader) => {
-                effects.messages.extend(proposals.into_iter().map(|proposal| (leader, Body::Forward { proposal })));
+                effects.messages.extend(
+                    proposals.into_iter().map(|proposal| (leader, Body::Forward { proposal })),
+                );
             }
             // Sent as soon as there is a leader.
             None => {}
@@ -271,8 +273,12 @@ impl Process {
     fn resend_reads(&mut self, now_us: u64) {
         self.reads.retain(|_, read| !read.done.is_closed());
         let stale = now_us.saturating_sub(RESEND_US / 4);
-        let again: Vec<u64> =
-            self.reads.iter().filter(|(_, r)| r.index.is_none() && r.sent_us <= stale).map(|(t, _)| *t).collect();
+        let again: Vec<u64> = self
+            .reads
+            .iter()
+            .filter(|(_, r)| r.index.is_none() && r.sent_us <= stale)
+            .map(|(t, _)| *t)
+            .collect();
         if self.raft.leader().is_some() {
             for ticket in again {
                 if let Some(read) = self.reads.get_mut(&ticket) {
@@ -293,7 +299,8 @@ impl Process {
                 Payload::Proposals(proposals) => proposals.as_slice(),
                 _ => &[],
             };
-            let commands: Vec<_> = proposals.iter().flat_map(|p| p.commands.iter().cloned()).collect();
+            let commands: Vec<_> =
+                proposals.iter().flat_map(|p| p.commands.iter().cloned()).collect();
             let mut applied = self.state.apply(&commands);
             self.applied = entry.id;
             self.files.with(|checkpoint| checkpoint.write(&applied.delta, entry.id, config));
@@ -320,7 +327,11 @@ impl Process {
 
     fn install(&mut self, checkpoint: &Checkpoint, monitor: &mut Monitor) {
         let Some(state) = checkpoint.state.load(Arc::new(TestKeyring)) else {
-            monitor.report(self.id, "snapshot", "a snapshot does not load: its hash differs".to_owned());
+            monitor.report(
+                self.id,
+                "snapshot",
+                "a snapshot does not load: its hash differs".to_owned(),
+            );
             return;
         };
         self.state = state;
@@ -332,8 +343,12 @@ impl Process {
 
     fn finish_reads(&mut self) {
         let applied = self.applied.index;
-        let ready: Vec<u64> =
-            self.reads.iter().filter(|(_, r)| r.index.is_some_and(|index| index <= applied)).map(|(t, _)| *t).collect();
+        let ready: Vec<u64> = self
+            .reads
+            .iter()
+            .filter(|(_, r)| r.index.is_some_and(|index| index <= applied))
+            .map(|(t, _)| *t)
+            .collect();
         for ticket in ready {
             if let Some(read) = self.reads.remove(&ticket) {
                 // The reader may have given up.
@@ -363,7 +378,8 @@ impl Process {
         let ready = self.raft.leader().is_some();
         self.store.status.send_if_modified(|status| {
             let next = (self.raft.leader(), self.raft.term(), leads, ready, snapshot.epoch());
-            let same = next == (status.leader, status.term, status.leads, status.ready, status.epoch);
+            let same =
+                next == (status.leader, status.term, status.leads, status.ready, status.epoch);
             if same && status.members.len() == config.all().count() {
                 return false;
             }

@@ -35,9 +35,12 @@ impl Plan {
         let election = if slow { 600_000 } else { 150_000 };
         // A narrow spread makes candidates meet in one term.
         let spread = if rng.permille(300) { election / 4 } else { election };
-        let timing = Timing { heartbeat_us: election / 5, election_us: (election, election + spread) };
+        let timing =
+            Timing { heartbeat_us: election / 5, election_us: (election, election + spread) };
         let links = LinkConditions {
-            delay_us: *rng.pick(&[(100, 1_000), (200, 5_000), (1_000, 20_000)]).unwrap_or(&(100, 1_000)),
+            delay_us: *rng
+                .pick(&[(100, 1_000), (200, 5_000), (1_000, 20_000)])
+                .unwrap_or(&(100, 1_000)),
             reorders: rng.permille(500),
             ..LinkConditions::default()
         };
@@ -70,7 +73,11 @@ impl Plan {
             // Some come in bursts, a fraction of an election apart.
             let times = if rng.permille(250) { rng.between(3, 8) } else { 1 };
             for _ in 0..times {
-                let length_us = if times > 1 { rng.between(5_000, 300_000) } else { rng.between(20_000, 2_000_000) };
+                let length_us = if times > 1 {
+                    rng.between(5_000, 300_000)
+                } else {
+                    rng.between(20_000, 2_000_000)
+                };
                 self.faults.push(ScheduledFault { at_us, length_us, kind, seed: rng.draw() });
                 at_us += rng.between(1_000, self.settings.timing.election_us.0 / 2);
             }

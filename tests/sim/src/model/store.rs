@@ -7,7 +7,8 @@ use std::time::Instant;
 use planted_bugs::planted;
 use raft_state::object_history::HistoryTable;
 use raft_state::store::{
-    BoxFuture, Cursor, Interruption, LeaseTime, ProposeError, ReadError, ReadLevel, Store, StoreStatus, WatchError,
+    BoxFuture, Cursor, Interruption, LeaseTime, ProposeError, ReadError, ReadLevel, Store,
+    StoreStatus, WatchError,
 };
 use raft_state::{Command, CommandId, Outcome, Revision, SequencedCommand, Snapshot, WatchCache};
 use tokio::sync::{oneshot, watch};
@@ -50,7 +51,11 @@ impl Registry {
 
     /// All proposals that wait since this time or longer.
     pub fn waiting_since(&self, at_us: u64) -> Vec<u64> {
-        self.waiting.iter().filter(|(_, w)| w.registered_us <= at_us).map(|(first, _)| *first).collect()
+        self.waiting
+            .iter()
+            .filter(|(_, w)| w.registered_us <= at_us)
+            .map(|(first, _)| *first)
+            .collect()
     }
 
     /// Returns outcomes to the caller.
@@ -61,14 +66,23 @@ impl Registry {
         }
     }
 
-    fn register(&mut self, boot: u64, commands: Vec<Command>, now_us: u64) -> (u64, oneshot::Receiver<Vec<Outcome>>) {
+    fn register(
+        &mut self,
+        boot: u64,
+        commands: Vec<Command>,
+        now_us: u64,
+    ) -> (u64, oneshot::Receiver<Vec<Outcome>>) {
         let first = self.next + 1;
         self.next += commands.len() as u64;
         let low_water = self.waiting.first_key_value().map_or(first, |(lowest, _)| *lowest) - 1;
         let commands = commands
             .into_iter()
             .zip(first..)
-            .map(|(command, sequence)| SequencedCommand { id: CommandId { boot, sequence }, low_water, command })
+            .map(|(command, sequence)| SequencedCommand {
+                id: CommandId { boot, sequence },
+                low_water,
+                command,
+            })
             .collect();
         let (done, outcomes) = oneshot::channel();
         let proposal = Arc::new(Proposal { boot, first, commands });
@@ -124,10 +138,17 @@ impl ModelStore {
         self.watch_cache.stop("the process ended".to_owned());
     }
 
-    async fn propose_now(&self, commands: Vec<Command>, deadline: Instant) -> Result<Vec<Outcome>, ProposeError> {
+    async fn propose_now(
+        &self,
+        commands: Vec<Command>,
+        deadline: Instant,
+    ) -> Result<Vec<Outcome>, ProposeError> {
         let now_us = self.clock.now_us();
-        let (first, outcomes) =
-            self.registry.lock().unwrap_or_else(PoisonError::into_inner).register(self.boot, commands, now_us);
+        let (first, outcomes) = self
+            .registry
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .register(self.boot, commands, now_us);
         let _registration = Registration(&self.registry, first);
         self.ask(Request::Propose(first));
         tokio::select! {
@@ -169,11 +190,19 @@ impl ModelStore {
 }
 
 impl Store for ModelStore {
-    fn propose(&self, commands: Vec<Command>, deadline: Instant) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
+    fn propose(
+        &self,
+        commands: Vec<Command>,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
         Box::pin(self.propose_now(commands, deadline))
     }
 
-    fn read(&self, level: ReadLevel, deadline: Instant) -> BoxFuture<'_, Result<Snapshot, ReadError>> {
+    fn read(
+        &self,
+        level: ReadLevel,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Snapshot, ReadError>> {
         Box::pin(async move {
             match level {
                 ReadLevel::Linearizable => {
@@ -220,7 +249,9 @@ impl Store for ModelStore {
         _ids: Vec<i64>,
         _deadline: Instant,
     ) -> BoxFuture<'_, Result<Vec<Option<LeaseTime>>, ReadError>> {
-        Box::pin(std::future::ready(Err(ReadError::Stopping("this world has no lease keeper".to_owned()))))
+        Box::pin(std::future::ready(Err(ReadError::Stopping(
+            "this world has no lease keeper".to_owned(),
+        ))))
     }
 
     fn status(&self) -> watch::Receiver<StoreStatus> {

@@ -128,7 +128,12 @@ impl World {
     }
 
     /// Schedules a fault, which ends at `length_us` at the latest.
-    pub fn schedule_fault(&mut self, kind: &'static Fault<Self>, fault: ScheduledFault, length_us: u64) {
+    pub fn schedule_fault(
+        &mut self,
+        kind: &'static Fault<Self>,
+        fault: ScheduledFault,
+        length_us: u64,
+    ) {
         self.schedule(fault.at_us, Event::BeginFault(kind, fault));
         self.schedule(fault.end_us(length_us), Event::EndFault(kind, fault));
     }
@@ -177,7 +182,10 @@ impl World {
 
     /// Starts a process on a machine that has none.
     pub fn start(&mut self, id: MemberId) {
-        let Some(machine) = self.machines.get_mut(&id).filter(|machine| machine.process.is_none()) else { return };
+        let Some(machine) = self.machines.get_mut(&id).filter(|machine| machine.process.is_none())
+        else {
+            return;
+        };
         let options = ProcessOptions {
             requests: self.requests.clone(),
             clock: self.clock.clone(),
@@ -186,14 +194,21 @@ impl World {
         };
         let Some(process) = Process::start(machine, options) else {
             let process = (id, machine.starts);
-            self.monitor.report(process, "replicas agree", "the state on a member's disk does not load".to_owned());
+            self.monitor.report(
+                process,
+                "replicas agree",
+                "the state on a member's disk does not load".to_owned(),
+            );
             return;
         };
         self.monitor.loaded(process.id, process.applied(), &process.state().snapshot());
         self.cluster.add(id, process.store.clone());
         if self.has_managers {
-            let runtime =
-                WorldRuntime { process: process.id, cluster: self.cluster.clone(), has_clock_jumped: false.into() };
+            let runtime = WorldRuntime {
+                process: process.id,
+                cluster: self.cluster.clone(),
+                has_clock_jumped: false.into(),
+            };
             manager::start(process.store.clone(), process.store.boot, Arc::new(runtime));
         }
         let starts = machine.starts;
@@ -227,7 +242,9 @@ impl World {
 
     /// The leader with the highest term.
     pub fn leader(&self) -> Option<MemberId> {
-        let leads = |machine: &&Machine| machine.process.as_ref().is_some_and(|process| process.raft.is_leader());
+        let leads = |machine: &&Machine| {
+            machine.process.as_ref().is_some_and(|process| process.raft.is_leader())
+        };
         let mut leaders: Vec<&Machine> = self.machines.values().filter(leads).collect();
         leaders.sort_by_key(|machine| machine.process.as_ref().map(|process| process.raft.term()));
         leaders.last().map(|machine| machine.id)
@@ -261,7 +278,10 @@ impl World {
             let at_us = now_us + self.rng.between(0, 50_000);
             self.schedule(at_us, Event::Compact(id, starts, to));
         }
-        let voted = effects.messages.iter().any(|(_, body)| matches!(body, Body::Voted { granted: true, .. }));
+        let voted = effects
+            .messages
+            .iter()
+            .any(|(_, body)| matches!(body, Body::Voted { granted: true, .. }));
         for (to, body) in effects.messages {
             self.send(id, to, body);
         }
@@ -297,12 +317,15 @@ impl World {
     }
 
     fn deliver_requests(&mut self) {
-        let requests = std::mem::take(&mut *self.requests.lock().unwrap_or_else(PoisonError::into_inner));
+        let requests =
+            std::mem::take(&mut *self.requests.lock().unwrap_or_else(PoisonError::into_inner));
         let now_us = self.now_us();
         let mut asked = Vec::new();
         for (id, request) in requests {
             let Some(machine) = self.machines.get_mut(&id.0) else { continue };
-            let Some(process) = machine.process.as_mut().filter(|process| process.id == id) else { continue };
+            let Some(process) = machine.process.as_mut().filter(|process| process.id == id) else {
+                continue;
+            };
             process.take_request(now_us, request);
             asked.push(id.0);
         }
@@ -323,7 +346,10 @@ impl World {
                 }
             }
             Event::Sync(id, starts, number) => {
-                let Some(machine) = self.machines.get_mut(&id).filter(|m| m.starts == starts) else { return };
+                let Some(machine) = self.machines.get_mut(&id).filter(|m| m.starts == starts)
+                else {
+                    return;
+                };
                 if machine.paused_until_us > now_us {
                     let at_us = machine.paused_until_us;
                     return self.schedule(at_us, Event::Sync(id, starts, number));
@@ -385,7 +411,10 @@ impl World {
     /// Removes machines that were members and that the committed configuration does not name. A machine that has not
     /// been a member yet is kept: the current leader may lack the entry that adds it, which a later leader may have.
     pub fn remove_retired(&mut self) {
-        let Some(process) = self.leader().and_then(|id| self.machines.get(&id)?.process.as_ref()) else { return };
+        let Some(process) = self.leader().and_then(|id| self.machines.get(&id)?.process.as_ref())
+        else {
+            return;
+        };
         if process.applied().index != process.raft.commit() || !process.raft.has_quorum() {
             return;
         }
@@ -401,8 +430,12 @@ impl World {
             })
         };
         let is_member = |id: MemberId| current.all().any(|other| other == id);
-        let retired: Vec<MemberId> =
-            self.machines.values().filter(|m| !is_member(m.id) && was_member(m)).map(|m| m.id).collect();
+        let retired: Vec<MemberId> = self
+            .machines
+            .values()
+            .filter(|m| !is_member(m.id) && was_member(m))
+            .map(|m| m.id)
+            .collect();
         for id in retired {
             self.remove_machine(id);
         }
@@ -410,7 +443,10 @@ impl World {
 
     /// Lets clients call members only. A machine that knows of its own removal keeps running, and every call to it times out.
     fn direct_clients_to_members(&self) {
-        let Some(leader) = self.leader().and_then(|id| self.machines.get(&id)?.process.as_ref()) else { return };
+        let Some(leader) = self.leader().and_then(|id| self.machines.get(&id)?.process.as_ref())
+        else {
+            return;
+        };
         for (id, machine) in &self.machines {
             match &machine.process {
                 Some(process) if leader.raft.config().all().any(|member| member == *id) => {
@@ -423,7 +459,9 @@ impl World {
 
     fn describe_machine(&self, id: MemberId) -> String {
         match self.machines.get(&id).and_then(|machine| machine.process.as_ref()) {
-            Some(process) => format!("m{id}: term {}, applied {}", process.raft.term(), process.applied().index),
+            Some(process) => {
+                format!("m{id}: term {}, applied {}", process.raft.term(), process.applied().index)
+            }
             None => format!("m{id} is down"),
         }
     }
@@ -436,13 +474,18 @@ impl SimulatedWorld for World {
         loop {
             self.run_tasks();
             if self.trace.steps().len() > STEPS_MAX {
-                self.monitor.report((0, 0), "the cluster recovers", "the members send messages without end".to_owned());
+                self.monitor.report(
+                    (0, 0),
+                    "the cluster recovers",
+                    "the members send messages without end".to_owned(),
+                );
             }
             if self.monitor.has_findings() {
                 return;
             }
             let queued = self.queue.peek().map(|Reverse(queued)| queued.at_us);
-            let next = [queued, self.clock.next_wake_us()].into_iter().flatten().min().unwrap_or(u64::MAX);
+            let next =
+                [queued, self.clock.next_wake_us()].into_iter().flatten().min().unwrap_or(u64::MAX);
             if next > end_us {
                 self.clock.advance(end_us);
                 return;
@@ -479,14 +522,16 @@ impl SimulatedWorld for World {
     }
 
     fn has_recovered(&self) -> bool {
-        let Some(leader) = self.leader().and_then(|id| self.machines.get(&id)?.process.as_ref()) else { return false };
+        let Some(leader) = self.leader().and_then(|id| self.machines.get(&id)?.process.as_ref())
+        else {
+            return false;
+        };
         let applied = leader.applied();
         let members: Vec<MemberId> = leader.raft.config().all().collect();
         members.iter().all(|id| {
-            self.machines
-                .get(id)
-                .and_then(|machine| machine.process.as_ref())
-                .is_some_and(|process| process.applied() == applied && process.raft.commit() == applied.index)
+            self.machines.get(id).and_then(|machine| machine.process.as_ref()).is_some_and(
+                |process| process.applied() == applied && process.raft.commit() == applied.index,
+            )
         })
     }
 

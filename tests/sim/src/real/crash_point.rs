@@ -27,7 +27,8 @@ pub enum CrashPoint {
 
 impl CrashPoint {
     /// All of them.
-    pub const ALL: [Self; 5] = [Self::Received, Self::Verified, Self::Swapped, Self::Removed, Self::Purged];
+    pub const ALL: [Self; 5] =
+        [Self::Received, Self::Verified, Self::Swapped, Self::Removed, Self::Purged];
 }
 
 /// The crash points of one machine.

@@ -142,6 +142,11 @@ impl Disk {
             .zip(contents.records.last_key_value())
             .map(|((first, _), (last, _))| (*first, *last));
         let (vote, committed, purged) = (&contents.vote, &contents.committed, &contents.purged);
-        RecoveredLog { vote: vote.clone(), committed: committed.clone(), purged: purged.clone(), range }
+        RecoveredLog {
+            vote: vote.clone(),
+            committed: committed.clone(),
+            purged: purged.clone(),
+            range,
+        }
     }
 }

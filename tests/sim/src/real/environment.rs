@@ -100,7 +100,12 @@ impl Environment for SimulatedEnvironment {
         self.network.listen(self.process, port, Handle::current());
     }
 
-    fn call(&self, address: &str, lane: usize, call: PeerRequest) -> BoxFuture<'static, Result<PeerResponse, Status>> {
+    fn call(
+        &self,
+        address: &str,
+        lane: usize,
+        call: PeerRequest,
+    ) -> BoxFuture<'static, Result<PeerResponse, Status>> {
         self.network.call(self.process, machine_at(address), lane, call)
     }
 

@@ -28,8 +28,16 @@ pub struct Outage {
 }
 
 const OUTAGES: [Outage; 5] = [
-    Outage { name: "the leader is killed", limit_us: 60_000, inflict: |world, leader, _| world.crash(leader, false) },
-    Outage { name: "the leader loses power", limit_us: 400_000, inflict: |world, leader, _| world.crash(leader, true) },
+    Outage {
+        name: "the leader is killed",
+        limit_us: 60_000,
+        inflict: |world, leader, _| world.crash(leader, false),
+    },
+    Outage {
+        name: "the leader loses power",
+        limit_us: 400_000,
+        inflict: |world, leader, _| world.crash(leader, true),
+    },
     Outage {
         name: "a follower restarts while a minority is off",
         limit_us: RESTART_LIMIT_US,
@@ -44,7 +52,11 @@ const OUTAGES: [Outage; 5] = [
         name: "a bare majority returns",
         limit_us: RESTART_LIMIT_US,
         inflict: |world, leader, followers| {
-            restart_beside_minority(world, followers, &[&followers[..followers.len() / 2], &[leader]].concat());
+            restart_beside_minority(
+                world,
+                followers,
+                &[&followers[..followers.len() / 2], &[leader]].concat(),
+            );
         },
     },
 ];
@@ -80,8 +92,12 @@ impl Outage {
         let end_us = world.now_us() + self.limit_us;
         for id in world.ids() {
             if world.machines[&id].process.is_some() && !serves_by(world, id, end_us) {
-                let text =
-                    format!("{}: m{id} served no write in {} us; {}", self.name, self.limit_us, world.describe());
+                let text = format!(
+                    "{}: m{id} served no write in {} us; {}",
+                    self.name,
+                    self.limit_us,
+                    world.describe()
+                );
                 return world.monitor.report((0, 0), "a failover on a LAN is quick", text);
             }
         }
@@ -101,7 +117,8 @@ fn serves_by(world: &mut World, id: u64, end_us: u64) -> bool {
             }
         };
         // An error: the time is over.
-        let _ = sender.send(store.propose(vec![put(1)], cluster.clock.instant(end_us)).await.is_ok());
+        let _ =
+            sender.send(store.propose(vec![put(1)], cluster.clock.instant(end_us)).await.is_ok());
     });
 
     while world.now_us() < end_us && !world.monitor.has_findings() {

@@ -75,7 +75,8 @@ fn kill_in_install(world: &mut World, rng: &mut Rng, _: u64) {
 
 /// The member that was killed last in an install becomes the leader.
 fn killed_leads(world: &mut World, rng: &mut Rng, _: u64) {
-    let Some(id) = world.killed_in_install.and_then(|id| world.status(id)).map(|status| status.id) else {
+    let Some(id) = world.killed_in_install.and_then(|id| world.status(id)).map(|status| status.id)
+    else {
         return;
     };
     world.administer(rng, move |node| async move { node.transfer(id, deadline()).await });
@@ -146,13 +147,21 @@ fn loss(world: &mut World, rng: &mut Rng, _: u64) {
 }
 
 fn duplication(world: &mut World, rng: &mut Rng, _: u64) {
-    let links = LinkConditions { duplicate_permille: rng.between(50, 800), reorders: true, ..world.settings.links };
+    let links = LinkConditions {
+        duplicate_permille: rng.between(50, 800),
+        reorders: true,
+        ..world.settings.links
+    };
     world.network.set_links(links);
 }
 
 fn delay(world: &mut World, rng: &mut Rng, _: u64) {
     let high = rng.between(10_000, 150_000);
-    let links = LinkConditions { delay_us: (100, high), reorders: rng.permille(500), ..world.settings.links };
+    let links = LinkConditions {
+        delay_us: (100, high),
+        reorders: rng.permille(500),
+        ..world.settings.links
+    };
     world.network.set_links(links);
 }
 
@@ -206,11 +215,15 @@ pub(super) fn membership(world: &mut World, rng: &mut Rng, _: u64) {
         }
         1 => {
             let Some(id) = rng.pick(&voters).copied() else { return };
-            world.administer(rng, move |node| async move { node.demote(id, deadline()).await.map(drop) });
+            world.administer(rng, move |node| async move {
+                node.demote(id, deadline()).await.map(drop)
+            });
         }
         2 => {
             let Some(id) = rng.pick(&learners).copied() else { return };
-            world.administer(rng, move |node| async move { node.promote(id, deadline()).await.map(drop) });
+            world.administer(rng, move |node| async move {
+                node.promote(id, deadline()).await.map(drop)
+            });
         }
         _ => {
             let all: Vec<u64> = status.members.iter().map(|m| m.id).collect();

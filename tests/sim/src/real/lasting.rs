@@ -60,8 +60,11 @@ pub fn draw(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
     };
     let up_to = |us: u64| (us - us / 10, us);
     let delay_us = up_to(conditions.round_trip_us / 2);
-    plan.settings.links =
-        LinkConditions { delay_us, loss_permille: conditions.loss_permille, ..LinkConditions::default() };
+    plan.settings.links = LinkConditions {
+        delay_us,
+        loss_permille: conditions.loss_permille,
+        ..LinkConditions::default()
+    };
     plan.settings.sync_us = up_to(conditions.sync_us);
     plan.settings.limits = Limits::default();
     plan.settings.autopilot = Autopilot::default();
@@ -98,7 +101,8 @@ impl Conditions {
 
     /// The limit for a write beside the large values. They cross two links, each after a slow start; twice that time is allowed.
     fn write_limit_us(self) -> u64 {
-        let transfer_us = self.values * self.value_bytes * 8 / self.mbit_per_s + 7 * self.round_trip_us;
+        let transfer_us =
+            self.values * self.value_bytes * 8 / self.mbit_per_s + 7 * self.round_trip_us;
         SECOND_US + 4 * transfer_us + (4 + 2 * self.values) * self.round_us()
     }
 }
@@ -166,7 +170,10 @@ impl ProgressCheck<'_> {
             // The new leader opens its epoch and commits the expiry, each behind another write.
             let commits_us = SECOND_US / 2 + 4 * self.conditions.round_us();
             if self.lease_age_us > LEASE_TTL_S * SECOND_US + LEASE_GRACE_US + commits_us {
-                let text = format!("a lease of {LEASE_TTL_S} s is alive after {} us with a leader", self.lease_age_us);
+                let text = format!(
+                    "a lease of {LEASE_TTL_S} s is alive after {} us with a leader",
+                    self.lease_age_us
+                );
                 return Err(("leases expire on time", text));
             }
         }
@@ -193,7 +200,8 @@ impl ProgressCheck<'_> {
     fn write_large_values(&mut self) -> Result<(), Violation> {
         let Conditions { values, value_bytes, .. } = self.conditions;
         let limit_us = self.conditions.write_limit_us();
-        let mut writes: Vec<_> = (0..values).map(|_| self.propose(put(value_bytes), limit_us)).collect();
+        let mut writes: Vec<_> =
+            (0..values).map(|_| self.propose(put(value_bytes), limit_us)).collect();
         for _ in 0..10 {
             writes.push(self.propose(put(1), limit_us));
             self.wait(SECOND_US / 5)?;
@@ -231,9 +239,9 @@ impl ProgressCheck<'_> {
         let ready = cluster.pick(&mut self.rng).filter(|store| store.status().borrow().ready);
         if let Some(store) = ready.or_else(|| cluster.leader()) {
             let deadline = cluster.clock.instant(cluster.clock.now_us() + limit_us);
-            cluster
-                .spawner
-                .spawn(WORLD, async move { drop(sender.send(store.propose(vec![command], deadline).await)) });
+            cluster.spawner.spawn(WORLD, async move {
+                drop(sender.send(store.propose(vec![command], deadline).await))
+            });
         }
         write
     }
@@ -242,7 +250,9 @@ impl ProgressCheck<'_> {
         loop {
             match write.try_recv() {
                 Err(oneshot::error::TryRecvError::Empty) => self.wait(STEP_US)?,
-                Err(oneshot::error::TryRecvError::Closed) => return Ok(Err("no member leads".to_owned())),
+                Err(oneshot::error::TryRecvError::Closed) => {
+                    return Ok(Err("no member leads".to_owned()));
+                }
                 Ok(result) => return Ok(result.map(drop).map_err(|error| error.to_string())),
             }
         }
@@ -253,6 +263,11 @@ impl ProgressCheck<'_> {
 pub(super) fn put(bytes: u64) -> Command {
     let mut rng = Rng::new(bytes);
     let value: Bytes = (0..bytes.div_ceil(8)).flat_map(|_| rng.draw().to_le_bytes()).collect();
-    let put = Put { key: Bytes::from_static(b"lasting"), value: Some(value), lease: Some(0), want_previous: false };
+    let put = Put {
+        key: Bytes::from_static(b"lasting"),
+        value: Some(value),
+        lease: Some(0),
+        want_previous: false,
+    };
     Command::EtcdTxn(Txn { then: vec![Op::Put(put)], ..Txn::default() })
 }

@@ -92,7 +92,10 @@ impl environment::LogWriter for LogWriter {
         let mut bytes = 0;
         for (index, record) in lock(&self.disk).written.records.range(from..to) {
             if *index != from + records.len() as u64 {
-                return Err(io::Error::other(format!("record {} is missing", from + records.len() as u64)));
+                return Err(io::Error::other(format!(
+                    "record {} is missing",
+                    from + records.len() as u64
+                )));
             }
             bytes += record.len();
             if bytes > bytes_max && !records.is_empty() {

@@ -79,7 +79,9 @@ impl Machine {
     /// Records the latest stored membership in the member list.
     pub fn list_position(&mut self) {
         let node = self.process.as_ref().and_then(|process| process.node.as_ref());
-        if let Some(stored) = node.and_then(|node| node.stored_membership(self.listed_position()).now_or_never()?) {
+        if let Some(stored) =
+            node.and_then(|node| node.stored_membership(self.listed_position()).now_or_never()?)
+        {
             self.listed = raft_node::Identity::read(&self.folder).ok().flatten().zip(Some(stored));
         }
     }
@@ -150,18 +152,34 @@ impl Process {
         now_us: u64,
     ) -> Self {
         let id = (machine.id, machine.starts);
-        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
+        let runtime = Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .build()
+            .expect("a runtime");
         let exit = Arc::<Mutex<Option<String>>>::default();
         let reason = exit.clone();
         let folder = machine.folder.clone();
-        let (disk, files, crash_points) = (machine.disk.clone(), machine.files.clone(), machine.crash_points.clone());
-        let environment = SimulatedEnvironment { process: id, folder, disk, files, crash_points, network, changes };
+        let (disk, files, crash_points) =
+            (machine.disk.clone(), machine.files.clone(), machine.crash_points.clone());
+        let environment = SimulatedEnvironment {
+            process: id,
+            folder,
+            disk,
+            files,
+            crash_points,
+            network,
+            changes,
+        };
         let hooks = Hooks {
             lacks_data: Default::default(),
             faults: Some(machine.faults.clone()),
             environment: Some(Arc::new(environment)),
             exit: Exit::with(move |why| {
-                reason.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(|| why.to_owned());
+                reason
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .get_or_insert_with(|| why.to_owned());
             }),
         };
         let start_result = StartResult::default();
@@ -189,7 +207,8 @@ impl Process {
     pub fn run(&mut self, now_us: u64, rate_ppm: u64) {
         self.local += u128::from(now_us - self.now_us) * u128::from(rate_ppm);
         self.now_us = now_us;
-        let until = self.begun + Duration::from_micros(u64::try_from(self.local / 1_000_000).unwrap_or(u64::MAX));
+        let until = self.begun
+            + Duration::from_micros(u64::try_from(self.local / 1_000_000).unwrap_or(u64::MAX));
         if self.node.is_none() && now_us < self.started_us + SLOW_START_US {
             slow_blocking_work(self.start_step);
         }

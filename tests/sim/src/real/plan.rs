@@ -40,7 +40,9 @@ impl Plan {
         let members = *rng.pick(&[3, 3, 3, 5]).unwrap_or(&3);
         let length_us = rng.between(2_000_000, 6_000_000);
         let links = LinkConditions {
-            delay_us: *rng.pick(&[(100, 1_000), (200, 5_000), (1_000, 15_000)]).unwrap_or(&(100, 1_000)),
+            delay_us: *rng
+                .pick(&[(100, 1_000), (200, 5_000), (1_000, 15_000)])
+                .unwrap_or(&(100, 1_000)),
             reorders: rng.permille(300),
             ..LinkConditions::default()
         };
@@ -51,7 +53,8 @@ impl Plan {
             batch_bytes: *rng.pick(&[500, 8_000, 1 << 20]).unwrap_or(&8_000),
             ..Limits::default()
         };
-        let every = Duration::from_millis(if rng.permille(300) { rng.between(300, 1_000) } else { 0 });
+        let every =
+            Duration::from_millis(if rng.permille(300) { rng.between(300, 1_000) } else { 0 });
         let autopilot = Autopilot {
             fresh: Duration::from_millis(500),
             dead_after: Duration::from_secs(rng.between(1, 4)),
@@ -99,7 +102,11 @@ impl Plan {
 
     /// The name of a fault's kind.
     pub fn fault_name(&self, fault: &ScheduledFault) -> &'static str {
-        if self.loses_disks { disk_loss::faults::ALL[fault.kind].name } else { faults::ALL[fault.kind].name }
+        if self.loses_disks {
+            disk_loss::faults::ALL[fault.kind].name
+        } else {
+            faults::ALL[fault.kind].name
+        }
     }
 
     fn draw_faults(&mut self, rng: &mut Rng) {
@@ -113,7 +120,11 @@ impl Plan {
             let kind = *rng.pick(&chosen).unwrap_or(&chosen[0]);
             let times = if rng.permille(250) { rng.between(3, 6) } else { 1 };
             for _ in 0..times {
-                let length_us = if times > 1 { rng.between(5_000, 300_000) } else { rng.between(20_000, 1_500_000) };
+                let length_us = if times > 1 {
+                    rng.between(5_000, 300_000)
+                } else {
+                    rng.between(20_000, 1_500_000)
+                };
                 self.faults.push(ScheduledFault { at_us, length_us, kind, seed: rng.draw() });
                 at_us += rng.between(1_000, 100_000);
             }

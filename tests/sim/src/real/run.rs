@@ -12,7 +12,12 @@ pub fn run(plan: Plan) -> WorldResult {
     let Plan { settings, faults, workloads, length_us, lasting, outage, loses_disks } = plan;
     let mut world = World::new(settings, workloads::need_managers(&workloads));
     if loses_disks {
-        return simulate(DiskLossWorld::new(world, &faults, length_us), settings.seed, &workloads, length_us);
+        return simulate(
+            DiskLossWorld::new(world, &faults, length_us),
+            settings.seed,
+            &workloads,
+            length_us,
+        );
     }
     if let Some(conditions) = lasting {
         conditions.check_progress(&mut world);

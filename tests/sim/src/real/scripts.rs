@@ -34,7 +34,8 @@ fn kill_in_install(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
     let limits = &mut plan.settings.limits;
     limits.snapshot_log_bytes = rng.between(4_000, 12_000);
     limits.keep_log_bytes = rng.between(0, 500);
-    let (down_at_us, down_us) = (rng.between(1_500_000, 2_500_000), rng.between(1_500_000, 2_500_000));
+    let (down_at_us, down_us) =
+        (rng.between(1_500_000, 2_500_000), rng.between(1_500_000, 2_500_000));
     let leads_at_us = down_at_us + down_us + rng.between(600_000, 1_000_000);
     vec![
         fault("kill in an install", down_at_us, down_us, rng),
@@ -71,7 +72,8 @@ fn disk_loss(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
         plan.workloads.clear();
         plan.settings.compaction.every = Duration::ZERO;
     } else {
-        plan.workloads = vec![(workload("occasional"), 3), (workload("holders"), 3), (workload("watches"), 1)];
+        plan.workloads =
+            vec![(workload("occasional"), 3), (workload("holders"), 3), (workload("watches"), 1)];
     }
     disk_loss::schedule::draw(rng, plan.settings.members)
 }

@@ -41,7 +41,10 @@ impl AppliedState {
     /// # Errors
     /// When the hash over what was loaded is not the stored one.
     pub fn load(&self, keyring: Arc<dyn Keyring>) -> Result<(State, LastApplied), Error> {
-        let state = self.image.load(keyring).ok_or_else(|| damaged("the hash over it is not the one stored"))?;
+        let state = self
+            .image
+            .load(keyring)
+            .ok_or_else(|| damaged("the hash over it is not the one stored"))?;
         Ok((state, self.applied.clone()))
     }
 }
@@ -65,7 +68,9 @@ impl Checkpoints {
     fn read(&self, path: &Path) -> Result<AppliedState, Error> {
         let text = fs::read_to_string(path.join(NAME)).map_err(|e| damaged(&e.to_string()))?;
         let number = text.trim().parse().ok();
-        number.and_then(|number| lock(&self.0).get(&number).cloned()).ok_or_else(|| damaged("it names no image"))
+        number
+            .and_then(|number| lock(&self.0).get(&number).cloned())
+            .ok_or_else(|| damaged("it names no image"))
     }
 }
 
@@ -84,8 +89,18 @@ pub struct StateFiles {
 
 impl StateFiles {
     /// The files of a new machine.
-    pub fn new(checkpoints: Arc<Checkpoints>, clock: Clock, crash_points: Arc<CrashPoints>) -> Self {
-        Self { durable: Mutex::default(), written: Mutex::default(), checkpoints, clock, crash_points }
+    pub fn new(
+        checkpoints: Arc<Checkpoints>,
+        clock: Clock,
+        crash_points: Arc<CrashPoints>,
+    ) -> Self {
+        Self {
+            durable: Mutex::default(),
+            written: Mutex::default(),
+            checkpoints,
+            clock,
+            crash_points,
+        }
     }
 
     /// The process has ended: what it had not flushed is lost.
@@ -124,7 +139,11 @@ impl StateFiles {
 }
 
 impl History for StateFiles {
-    fn versions_at(&self, later: Vec<RevisionKey>, revision: Revision) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
+    fn versions_at(
+        &self,
+        later: Vec<RevisionKey>,
+        revision: Revision,
+    ) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
         Box::pin(async move {
             self.clock.sleep(200).await;
             walk_back(&later, revision, |at| lock(&self.written).image.version(at))
@@ -195,16 +214,25 @@ impl StateStorage for StateFiles {
         Ok(self.checkpoints.read(path)?.applied)
     }
 
-    fn verify_checkpoint(&self, path: &Path, keyring: Arc<dyn Keyring>) -> Result<VerifiedCheckpoint, Error> {
+    fn verify_checkpoint(
+        &self,
+        path: &Path,
+        keyring: Arc<dyn Keyring>,
+    ) -> Result<VerifiedCheckpoint, Error> {
         self.crash_points.reach(CrashPoint::Received);
         let (state, applied) = self.checkpoints.read(path)?.load(keyring)?;
         Ok(VerifiedCheckpoint::from_parts(state, applied))
     }
 
-    fn install(&self, received: &Path, examined: VerifiedCheckpoint) -> Result<(State, LastApplied), Error> {
+    fn install(
+        &self,
+        received: &Path,
+        examined: VerifiedCheckpoint,
+    ) -> Result<(State, LastApplied), Error> {
         self.crash_points.reach(CrashPoint::Verified);
         let state = self.checkpoints.read(received)?;
-        fs::remove_dir_all(received).map_err(|source| Error::File { path: received.to_owned(), source })?;
+        fs::remove_dir_all(received)
+            .map_err(|source| Error::File { path: received.to_owned(), source })?;
         *lock(&self.written) = state;
         self.flush_buffers();
         self.crash_points.reach(CrashPoint::Swapped);

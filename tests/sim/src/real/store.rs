@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use raft_node::Node;
 use raft_state::object_history::HistoryTable;
 use raft_state::store::{
-    BoxFuture, Cursor, Interruption, LeaseTime, ProposeError, ReadError, ReadLevel, Store, StoreStatus, WatchError,
+    BoxFuture, Cursor, Interruption, LeaseTime, ProposeError, ReadError, ReadLevel, Store,
+    StoreStatus, WatchError,
 };
 use raft_state::{Command, Outcome, Revision, Snapshot};
 use tokio::runtime::Handle;
@@ -62,15 +63,27 @@ fn no_answer() -> String {
 }
 
 impl Store for RealStore {
-    fn propose(&self, commands: Vec<Command>, deadline: Instant) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
-        let answer = self.run(deadline, |node, until| async move { node.propose(commands, until).await });
+    fn propose(
+        &self,
+        commands: Vec<Command>,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
+        let answer =
+            self.run(deadline, |node, until| async move { node.propose(commands, until).await });
         let unknown = || Err(ProposeError::OutcomeUnknown(Interruption::Stopping(no_answer())));
         Box::pin(async move { answer.await.unwrap_or_else(unknown) })
     }
 
-    fn read(&self, level: ReadLevel, deadline: Instant) -> BoxFuture<'_, Result<Snapshot, ReadError>> {
-        let answer = self.run(deadline, move |node, until| async move { node.read(level, until).await });
-        Box::pin(async move { answer.await.unwrap_or_else(|| Err(ReadError::Stopping(no_answer()))) })
+    fn read(
+        &self,
+        level: ReadLevel,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Snapshot, ReadError>> {
+        let answer =
+            self.run(deadline, move |node, until| async move { node.read(level, until).await });
+        Box::pin(
+            async move { answer.await.unwrap_or_else(|| Err(ReadError::Stopping(no_answer()))) },
+        )
     }
 
     fn snapshot(&self) -> Snapshot {
@@ -90,8 +103,11 @@ impl Store for RealStore {
         ids: Vec<i64>,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Vec<Option<LeaseTime>>, ReadError>> {
-        let answer = self.run(deadline, |node, until| async move { node.lease_keep_alive(ids, until).await });
-        Box::pin(async move { answer.await.unwrap_or_else(|| Err(ReadError::Stopping(no_answer()))) })
+        let answer = self
+            .run(deadline, |node, until| async move { node.lease_keep_alive(ids, until).await });
+        Box::pin(
+            async move { answer.await.unwrap_or_else(|| Err(ReadError::Stopping(no_answer()))) },
+        )
     }
 
     fn lease_times(
@@ -99,8 +115,11 @@ impl Store for RealStore {
         ids: Vec<i64>,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Vec<Option<LeaseTime>>, ReadError>> {
-        let answer = self.run(deadline, |node, until| async move { node.lease_times(ids, until).await });
-        Box::pin(async move { answer.await.unwrap_or_else(|| Err(ReadError::Stopping(no_answer()))) })
+        let answer =
+            self.run(deadline, |node, until| async move { node.lease_times(ids, until).await });
+        Box::pin(
+            async move { answer.await.unwrap_or_else(|| Err(ReadError::Stopping(no_answer()))) },
+        )
     }
 
     fn status(&self) -> watch::Receiver<StoreStatus> {

@@ -18,7 +18,13 @@ use crate::simulation::{Totals, WorldResult};
 ///
 /// # Panics
 /// When the process cannot be started.
-pub fn run(binary: &Path, seed: u64, overrides: &PlanOverrides, bug: Option<Bug>, steps: usize) -> WorldResult {
+pub fn run(
+    binary: &Path,
+    seed: u64,
+    overrides: &PlanOverrides,
+    bug: Option<Bug>,
+    steps: usize,
+) -> WorldResult {
     let mut command = Command::new(binary);
     command
         .args(["--shipped", "--alone", &seed.to_string(), "--steps", &steps.to_string()])
@@ -29,9 +35,19 @@ pub fn run(binary: &Path, seed: u64, overrides: &PlanOverrides, bug: Option<Bug>
     let output = command.output().unwrap_or_else(|error| panic!("{}: {error}", binary.display()));
     let printed = String::from_utf8_lossy(&output.stdout);
     read(&printed).unwrap_or_else(|| {
-        let text = String::from_utf8_lossy(&output.stderr).lines().take(5).collect::<Vec<_>>().join(" / ");
-        let finding = Finding { property: "nothing panics", at_us: 0, text: format!("{}: {text}", output.status) };
-        WorldResult { findings: vec![finding], hash: 0, trace: Trace::default(), totals: Totals::default() }
+        let text =
+            String::from_utf8_lossy(&output.stderr).lines().take(5).collect::<Vec<_>>().join(" / ");
+        let finding = Finding {
+            property: "nothing panics",
+            at_us: 0,
+            text: format!("{}: {text}", output.status),
+        };
+        WorldResult {
+            findings: vec![finding],
+            hash: 0,
+            trace: Trace::default(),
+            totals: Totals::default(),
+        }
     })
 }
 
@@ -46,7 +62,11 @@ pub fn print(result: &WorldResult, steps: usize) -> String {
         let _ = writeln!(text, "finding\t{at_us}\t{property}\t{}", how.replace(['\n', '\t'], " "));
     }
     let Totals { writes, reads, watched, revision, index, time_us } = result.totals;
-    let _ = writeln!(text, "end\t{}\t{writes}\t{reads}\t{watched}\t{revision}\t{index}\t{time_us}", result.hash);
+    let _ = writeln!(
+        text,
+        "end\t{}\t{writes}\t{reads}\t{watched}\t{revision}\t{index}\t{time_us}",
+        result.hash
+    );
     text
 }
 
@@ -110,12 +130,19 @@ mod tests {
     fn a_printed_result_is_read_back() {
         let mut trace = Trace::default();
         trace.add(Step { at_us: 7, machine: 1, what: "takes in", a: 2, b: 3 });
-        let finding = Finding { property: "reads are linearizable", at_us: 9, text: "it\nwas not".to_owned() };
+        let finding = Finding {
+            property: "reads are linearizable",
+            at_us: 9,
+            text: "it\nwas not".to_owned(),
+        };
         let totals = Totals { writes: 1, time_us: 10, ..Totals::default() };
         let result = WorldResult { findings: vec![finding], hash: u64::MAX, trace, totals };
         let printed = print(&result, 60);
         let read = read(&printed).expect("whole");
-        assert_eq!((read.hash, read.totals.writes, read.trace.hash()), (u64::MAX, 1, result.trace.hash()));
+        assert_eq!(
+            (read.hash, read.totals.writes, read.trace.hash()),
+            (u64::MAX, 1, result.trace.hash())
+        );
         assert_eq!(read.findings[0].text, "it was not");
         assert!(super::read(&printed[..printed.len() / 2]).is_none(), "half of it");
     }

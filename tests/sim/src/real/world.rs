@@ -115,7 +115,12 @@ impl World {
     }
 
     /// Schedules a fault, which ends at `length_us` at the latest.
-    pub fn schedule_fault(&mut self, kind: &'static Fault<Self>, fault: ScheduledFault, length_us: u64) {
+    pub fn schedule_fault(
+        &mut self,
+        kind: &'static Fault<Self>,
+        fault: ScheduledFault,
+        length_us: u64,
+    ) {
         let number = self.faults.len() / 2;
         self.faults.insert((fault.at_us, number, false), (kind, fault));
         self.faults.insert((fault.end_us(length_us), number, true), (kind, fault));
@@ -136,11 +141,16 @@ impl World {
         let folder = self.folder.path().join(format!("m{id}"));
         std::fs::create_dir(&folder).expect("a folder");
         let disk = Arc::new(Mutex::new(Disk::new(self.rng.fork(id * 7919), self.settings.sync_us)));
-        let crash_points = Arc::new(CrashPoints::new(id, self.network.clone(), disk.clone(), folder.clone()));
+        let crash_points =
+            Arc::new(CrashPoints::new(id, self.network.clone(), disk.clone(), folder.clone()));
         let machine = Machine {
             id,
             disk,
-            files: Arc::new(StateFiles::new(self.checkpoints.clone(), self.clock.clone(), crash_points.clone())),
+            files: Arc::new(StateFiles::new(
+                self.checkpoints.clone(),
+                self.clock.clone(),
+                crash_points.clone(),
+            )),
             crash_points,
             folder,
             is_first,
@@ -173,7 +183,11 @@ impl World {
 
     /// The machines whose members were not removed.
     pub fn ids(&self) -> Vec<u64> {
-        self.machines.values().filter(|machine| !machine.is_removed).map(|machine| machine.id).collect()
+        self.machines
+            .values()
+            .filter(|machine| !machine.is_removed)
+            .map(|machine| machine.id)
+            .collect()
     }
 
     fn config(&self, machine: &Machine) -> NodeConfig {
@@ -235,7 +249,8 @@ impl World {
         self.network.start((id, starts));
         let machine = &self.machines[&id];
         let config = self.config(machine);
-        let process = Process::start(machine, config, self.network.clone(), self.changes.clone(), now_us);
+        let process =
+            Process::start(machine, config, self.network.clone(), self.changes.clone(), now_us);
         if let Some(machine) = self.machines.get_mut(&id) {
             machine.process = Some(process);
         }
@@ -301,17 +316,27 @@ impl World {
     /// The machine whose member leads with the highest term.
     pub fn leader(&self) -> Option<u64> {
         let statuses = self.machines.keys().filter_map(|id| Some((*id, self.status(*id)?)));
-        statuses.filter(|(_, status)| status.leads).max_by_key(|(_, status)| status.term).map(|(id, _)| id)
+        statuses
+            .filter(|(_, status)| status.leads)
+            .max_by_key(|(_, status)| status.term)
+            .map(|(id, _)| id)
     }
 
     /// Runs an administrative command on a random member.
-    pub fn administer<F>(&mut self, rng: &mut Rng, command: impl FnOnce(Arc<Node>) -> F + Send + 'static)
-    where
+    pub fn administer<F>(
+        &mut self,
+        rng: &mut Rng,
+        command: impl FnOnce(Arc<Node>) -> F + Send + 'static,
+    ) where
         F: Future<Output = Result<(), AdminError>> + Send,
     {
         let Some(id) = rng.pick(&self.ids()).copied() else { return };
         let process = self.machines.get(&id).and_then(|machine| machine.process.as_ref());
-        let Some((process, node)) = process.and_then(|process| Some((process, process.node.clone()?))) else { return };
+        let Some((process, node)) =
+            process.and_then(|process| Some((process, process.node.clone()?)))
+        else {
+            return;
+        };
         process.runtime.spawn(async move {
             // Members may refuse it.
             let _ = command(node).await;
@@ -362,18 +387,24 @@ impl World {
         if machine.crash_points.was_killed() {
             self.killed_in_install = Some(id);
             // From here snapshots are as rare as in production: the next one would mend what the kill has left.
-            self.settings.limits.snapshot_log_bytes = raft_node::Limits::default().snapshot_log_bytes;
+            self.settings.limits.snapshot_log_bytes =
+                raft_node::Limits::default().snapshot_log_bytes;
             let power = self.rng.permille(500);
             self.crash(id, power);
             self.start(id);
             return;
         }
-        let was_discarded =
-            std::mem::take(&mut machine.disk.lock().unwrap_or_else(PoisonError::into_inner).was_discarded);
+        let was_discarded = std::mem::take(
+            &mut machine.disk.lock().unwrap_or_else(PoisonError::into_inner).was_discarded,
+        );
         if was_discarded {
             machine.is_forked = false;
             if !machine.is_damaged {
-                self.monitor.report(process.id, "sound data is kept", "it has discarded its log".to_owned());
+                self.monitor.report(
+                    process.id,
+                    "sound data is kept",
+                    "it has discarded its log".to_owned(),
+                );
             }
         }
         match process.take_start_result() {
@@ -382,10 +413,12 @@ impl World {
                 process.node = Some(node.clone());
                 if self.has_managers {
                     let (store, boot) = (node.clone(), node.boot_id());
-                    handle.spawn(async move { manager::start(store, boot, Arc::new(TokioRuntime)) });
+                    handle
+                        .spawn(async move { manager::start(store, boot, Arc::new(TokioRuntime)) });
                 }
                 if !machine.is_forked {
-                    self.cluster.add(id, Arc::new(RealStore { node, handle, clock: self.clock.clone() }));
+                    self.cluster
+                        .add(id, Arc::new(RealStore { node, handle, clock: self.clock.clone() }));
                 }
                 self.record(id, "serves", 0, 0);
             }
@@ -406,7 +439,8 @@ impl World {
         let Some(process) = &machine.process else { return };
         let process_id = process.id;
         if let Some(why) = process.exit_reason() {
-            let is_rightly_fenced = machine.is_fenced() && (machine.is_damaged || !machine.has_log());
+            let is_rightly_fenced =
+                machine.is_fenced() && (machine.is_damaged || !machine.has_log());
             self.crash(id, false);
             if !is_rightly_fenced {
                 self.monitor.report(process_id, "members live on", why);
@@ -422,15 +456,23 @@ impl World {
 
     /// Shows the monitor all state changes since the last call.
     fn check_changes(&mut self) {
-        let changes = std::mem::take(&mut *self.changes.lock().unwrap_or_else(PoisonError::into_inner));
+        let changes =
+            std::mem::take(&mut *self.changes.lock().unwrap_or_else(PoisonError::into_inner));
         for StateChange { process, at, entry, after } in changes {
             if self.machines[&process.0].is_forked {
                 continue;
             }
             let hash = u64::try_from(after.hash() & u128::from(u64::MAX)).unwrap_or(0);
-            self.record(process.0, if entry.is_some() { "applies" } else { "takes in" }, at.index, hash);
+            self.record(
+                process.0,
+                if entry.is_some() { "applies" } else { "takes in" },
+                at.index,
+                hash,
+            );
             match entry {
-                Some((commands, applied)) => self.monitor.applied(process, at, &commands, &applied, &after),
+                Some((commands, applied)) => {
+                    self.monitor.applied(process, at, &commands, &applied, &after)
+                }
                 None => self.monitor.loaded(process, at, &after),
             }
         }
@@ -477,8 +519,14 @@ impl SimulatedWorld for World {
                 machine.paused_until_us = self.clock.now_us();
             }
             // All members whose addresses a joining machine knows may be gone: a restart gives it the current ones.
-            let is_joining = |machine: &Machine| machine.process.as_ref().is_some_and(|process| process.node.is_none());
-            if self.machines.get(&id).is_some_and(|machine| !machine.is_first && is_joining(machine)) {
+            let is_joining = |machine: &Machine| {
+                machine.process.as_ref().is_some_and(|process| process.node.is_none())
+            };
+            if self
+                .machines
+                .get(&id)
+                .is_some_and(|machine| !machine.is_first && is_joining(machine))
+            {
                 self.crash(id, false);
             }
             self.start(id);

@@ -55,7 +55,17 @@ const WORLDS_BETWEEN_PROGRESS: u64 = 2_000;
 /// Runs so many model worlds on so many threads.
 pub fn sweep_model(from: u64, seeds: u64, threads: usize, bug: Option<Bug>) -> SweepResult {
     let overrides = &PlanOverrides::default();
-    Sweep { kind: WorldKind::Model, from, seeds, until: None, threads, bug, overrides, progress: None }.run()
+    Sweep {
+        kind: WorldKind::Model,
+        from,
+        seeds,
+        until: None,
+        threads,
+        bug,
+        overrides,
+        progress: None,
+    }
+    .run()
 }
 
 impl Sweep<'_> {
@@ -68,7 +78,9 @@ impl Sweep<'_> {
         std::thread::scope(|scope| {
             for _ in 0..threads.max(1) {
                 scope.spawn(|| {
-                    while !over.load(Ordering::Relaxed) && until.is_none_or(|until| Instant::now() < until) {
+                    while !over.load(Ordering::Relaxed)
+                        && until.is_none_or(|until| Instant::now() < until)
+                    {
                         let seed = next.fetch_add(1, Ordering::Relaxed);
                         if seed >= from + seeds {
                             return;
@@ -78,8 +90,8 @@ impl Sweep<'_> {
                         result.add(seed, &world);
                         if result.failed.is_some() {
                             over.store(true, Ordering::Relaxed);
-                        } else if let Some(progress) =
-                            progress.filter(|_| result.worlds.is_multiple_of(WORLDS_BETWEEN_PROGRESS))
+                        } else if let Some(progress) = progress
+                            .filter(|_| result.worlds.is_multiple_of(WORLDS_BETWEEN_PROGRESS))
                         {
                             progress(&result);
                         }

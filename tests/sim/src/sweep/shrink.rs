@@ -20,24 +20,29 @@ pub fn shrink(
     let mut best = first.clone();
     let mut result = run(&best);
     let mut tries = 0;
-    let mut attempt = |overrides: PlanOverrides, best: &mut PlanOverrides, result: &mut WorldResult| {
-        tries += 1;
-        if tries > TRIES_MAX || overrides == *best {
-            return false;
-        }
-        let tried = run(&overrides);
-        let fails = tried.findings.iter().any(|finding| finding.property == property);
-        if fails {
-            (*best, *result) = (overrides, tried);
-        }
-        fails
-    };
+    let mut attempt =
+        |overrides: PlanOverrides, best: &mut PlanOverrides, result: &mut WorldResult| {
+            tries += 1;
+            if tries > TRIES_MAX || overrides == *best {
+                return false;
+            }
+            let tried = run(&overrides);
+            let fails = tried.findings.iter().any(|finding| finding.property == property);
+            if fails {
+                (*best, *result) = (overrides, tried);
+            }
+            fails
+        };
     let whole = kind.outline(seed, first);
     // The world need not go on after the finding.
     for factor in [1, 2, 4] {
         let found_us = result.findings.first().map_or(whole.length_us, |finding| finding.at_us);
         let length_us = whole.length_us.min(found_us / factor + 1);
-        attempt(PlanOverrides { length_us: Some(length_us), ..best.clone() }, &mut best, &mut result);
+        attempt(
+            PlanOverrides { length_us: Some(length_us), ..best.clone() },
+            &mut best,
+            &mut result,
+        );
     }
     let mut chunk = whole.faults.len().next_power_of_two();
     while chunk > 0 {
@@ -52,9 +57,14 @@ pub fn shrink(
     }
     for (row, _) in &whole.workloads {
         let clients = best.clients.clone().unwrap_or_else(|| whole.workloads.clone());
-        let fewer: Vec<(usize, u64)> = clients.iter().copied().filter(|(other, _)| other != row).collect();
-        if !attempt(PlanOverrides { clients: Some(fewer), ..best.clone() }, &mut best, &mut result) {
-            let one = clients.iter().map(|(other, n)| (*other, if other == row { 1 } else { *n })).collect();
+        let fewer: Vec<(usize, u64)> =
+            clients.iter().copied().filter(|(other, _)| other != row).collect();
+        if !attempt(PlanOverrides { clients: Some(fewer), ..best.clone() }, &mut best, &mut result)
+        {
+            let one = clients
+                .iter()
+                .map(|(other, n)| (*other, if other == row { 1 } else { *n }))
+                .collect();
             attempt(PlanOverrides { clients: Some(one), ..best.clone() }, &mut best, &mut result);
         }
     }
@@ -62,10 +72,20 @@ pub fn shrink(
 }
 
 /// Describes a failure in words: the findings, the command that replays it, the faults, and the last steps of the trace.
-pub fn report(kind: WorldKind<'_>, seed: u64, overrides: &PlanOverrides, result: &WorldResult, steps: usize) -> String {
+pub fn report(
+    kind: WorldKind<'_>,
+    seed: u64,
+    overrides: &PlanOverrides,
+    result: &WorldResult,
+    steps: usize,
+) -> String {
     let mut text = String::new();
     for finding in result.findings.iter().take(3) {
-        let _ = writeln!(text, "seed {seed}, {} us: {}: {}", finding.at_us, finding.property, finding.text);
+        let _ = writeln!(
+            text,
+            "seed {seed}, {} us: {}: {}",
+            finding.at_us, finding.property, finding.text
+        );
     }
     let _ = writeln!(text, "replay: {}", kind.command(seed, overrides));
     let plan = kind.outline(seed, overrides);

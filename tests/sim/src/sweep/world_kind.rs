@@ -41,7 +41,13 @@ pub fn plant(bug: Option<Bug>) {
 
 impl WorldKind<'_> {
     /// Runs the world of a seed. Its trace holds at least the last `steps` steps.
-    pub fn run(self, seed: u64, overrides: &PlanOverrides, bug: Option<Bug>, steps: usize) -> WorldResult {
+    pub fn run(
+        self,
+        seed: u64,
+        overrides: &PlanOverrides,
+        bug: Option<Bug>,
+        steps: usize,
+    ) -> WorldResult {
         match self {
             Self::Model => {
                 plant(bug);

@@ -39,7 +39,11 @@ fn put(key: Bytes, balance: i64) -> Op {
 
 /// Opens all accounts at once, unless they exist.
 fn opening() -> Command {
-    let absent = Compare { keys: KeyRange::one(account(0)), relation: Relation::Equal, operand: Operand::Version(0) };
+    let absent = Compare {
+        keys: KeyRange::one(account(0)),
+        relation: Relation::Equal,
+        operand: Operand::Version(0),
+    };
     let then = (0..COUNT).map(|number| put(account(number), OPENING)).collect();
     Command::EtcdTxn(Txn { compares: vec![absent], then, otherwise: Vec::new() })
 }
@@ -60,7 +64,10 @@ async fn run(cluster: Arc<Cluster>, mut rng: Rng) {
         let (from, to) = (rng.below(COUNT), rng.below(COUNT));
         let balance = |number: u64| {
             let entry = snapshot.get(&account(number))?;
-            Some((entry.mod_revision, std::str::from_utf8(&entry.value()).ok()?.parse::<i64>().ok()?))
+            Some((
+                entry.mod_revision,
+                std::str::from_utf8(&entry.value()).ok()?.parse::<i64>().ok()?,
+            ))
         };
         let (Some(a), Some(b)) = (balance(from), balance(to)) else { continue };
         let sum = i64::try_from(rng.below(30)).unwrap_or(0);
@@ -82,7 +89,10 @@ fn transfer(rng: &mut Rng, from: (u64, (u64, i64)), to: (u64, (u64, i64)), sum: 
     let compares = vec![unchanged(from, from_revision), unchanged(to, to_revision)];
     let (take, give) = (put(account(from), from_balance - sum), put(account(to), to_balance + sum));
     let then = match rng.permille(300) {
-        true => vec![take, Op::Txn(Txn { compares: Vec::new(), then: vec![give], otherwise: Vec::new() })],
+        true => vec![
+            take,
+            Op::Txn(Txn { compares: Vec::new(), then: vec![give], otherwise: Vec::new() }),
+        ],
         false => vec![take, give],
     };
     Command::EtcdTxn(Txn { compares, then, otherwise: Vec::new() })

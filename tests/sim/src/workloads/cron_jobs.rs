@@ -24,18 +24,25 @@ fn cron_job(rng: &mut Rng) -> Call {
     let mut job = json!({"backoffLimit": 0, "template": SCENARIO.template()});
     job["template"]["spec"]["restartPolicy"] = "Never".into();
     let policy = if rng.permille(500) { "Forbid" } else { "Allow" };
-    let spec = json!({"schedule": "@every 1s", "concurrencyPolicy": policy, "jobTemplate": {"spec": job}});
+    let spec =
+        json!({"schedule": "@every 1s", "concurrencyPolicy": policy, "jobTemplate": {"spec": job}});
     SCENARIO.create(CRON_JOBS, &format!("cron-{}", rng.below(6)), json!({"spec": spec}))
 }
 
 fn waits_for(snapshot: &Snapshot) -> Option<String> {
-    let ended: Vec<Object> =
-        SCENARIO.list(JOBS, snapshot).filter(|job| job.is("Complete") || job.is("Failed")).collect();
+    let ended: Vec<Object> = SCENARIO
+        .list(JOBS, snapshot)
+        .filter(|job| job.is("Complete") || job.is("Failed"))
+        .collect();
     SCENARIO.unless(CRON_JOBS, snapshot, |Object { metadata, status, .. }| {
-        let has_run =
-            ended.iter().flat_map(|job| &job.metadata.owner_references).any(|owner| owner.uid == metadata.uid);
+        let has_run = ended
+            .iter()
+            .flat_map(|job| &job.metadata.owner_references)
+            .any(|owner| owner.uid == metadata.uid);
         // Created by a master whose clock was ahead.
-        let is_not_due = metadata.creation_timestamp.as_deref().and_then(time::parse) > Some(wall_us());
-        is_not_due || (has_run && status["lastScheduleTime"].is_string() && status["active"][0].is_null())
+        let is_not_due =
+            metadata.creation_timestamp.as_deref().and_then(time::parse) > Some(wall_us());
+        is_not_due
+            || (has_run && status["lastScheduleTime"].is_string() && status["active"][0].is_null())
     })
 }

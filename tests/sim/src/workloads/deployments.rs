@@ -40,7 +40,8 @@ pub fn start(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
     }
     for number in 0..clients {
         let user = User::new(cluster.clone(), rng.fork(number), "user");
-        let owner = Owner { user, number, name: format!("web-{number}"), size: 0, version: 0, made: 0 };
+        let owner =
+            Owner { user, number, name: format!("web-{number}"), size: 0, version: 0, made: 0 };
         cluster.with_history(|history| history.busy += 1);
         cluster.spawner.spawn(WORLD, owner.run());
     }
@@ -139,7 +140,8 @@ impl Owner {
     async fn roll(&mut self) {
         self.version += 1;
         let annotations = json!({"version": self.version.to_string()});
-        self.change(json!({"spec": {"template": {"metadata": {"annotations": annotations}}}})).await;
+        self.change(json!({"spec": {"template": {"metadata": {"annotations": annotations}}}}))
+            .await;
     }
 
     async fn scale(&mut self) {
@@ -149,8 +151,9 @@ impl Owner {
 
     /// Creates the ReplicaSet, or an orphan pod that it adopts.
     async fn adoption(&mut self) {
-        let exists =
-            self.user.read().is_some_and(|snapshot| read(&snapshot, &key("apps", "replicasets", ADOPTER)).is_some());
+        let exists = self.user.read().is_some_and(|snapshot| {
+            read(&snapshot, &key("apps", "replicasets", ADOPTER)).is_some()
+        });
         if exists {
             self.made += 1;
             let mut orphan = template(ADOPTER, 0);
@@ -184,18 +187,25 @@ impl Owner {
         let Some(snapshot) = self.user.read() else { return };
         let reference = |name: &str| {
             let owner = read(&snapshot, &key("core", "configmaps", name))?;
-            Some(json!({"apiVersion": "v1", "kind": "ConfigMap", "name": name, "uid": owner.metadata.uid}))
+            Some(
+                json!({"apiVersion": "v1", "kind": "ConfigMap", "name": name, "uid": owner.metadata.uid}),
+            )
         };
         let (Some(by_owner), Some(by_free)) = (reference(&owner), reference(&free)) else { return };
-        let alone = Self::config_map(&format!("{OWNED}alone-{number}-{made}"), std::slice::from_ref(&by_owner));
-        let shared = Self::config_map(&format!("{OWNED}shared-{number}-{made}"), &[by_owner, by_free]);
+        let alone = Self::config_map(
+            &format!("{OWNED}alone-{number}-{made}"),
+            std::slice::from_ref(&by_owner),
+        );
+        let shared =
+            Self::config_map(&format!("{OWNED}shared-{number}-{made}"), &[by_owner, by_free]);
         self.make("", "configmaps", alone).await;
         self.make("", "configmaps", shared).await;
     }
 
     /// Deletes an owner.
     async fn delete_owner(&mut self) {
-        let owner = format!("{OWNER}{}-{}", self.number, self.user.rng.between(1, self.made.max(1)));
+        let owner =
+            format!("{OWNER}{}-{}", self.number, self.user.rng.between(1, self.made.max(1)));
         let verb = Verb::Delete { uid: None, at: None, grace_period_s: None, propagation: None };
         drop(self.user.call(&address("", "configmaps", &owner), verb).await);
     }
@@ -205,8 +215,10 @@ impl Owner {
         let Some(snapshot) = self.user.read() else { return Some("no member serves".to_owned()) };
         if let Some(deployment) = read(&snapshot, &key("apps", "deployments", &self.name)) {
             let size = deployment.replicas();
-            let counts = ["replicas", "updatedReplicas", "availableReplicas"].map(|field| deployment.count(field));
-            let observed = deployment.status["observedGeneration"].as_i64() == Some(deployment.metadata.generation);
+            let counts = ["replicas", "updatedReplicas", "availableReplicas"]
+                .map(|field| deployment.count(field));
+            let observed = deployment.status["observedGeneration"].as_i64()
+                == Some(deployment.metadata.generation);
             if counts != [size; 3] || !observed {
                 return Some(format!("{} of {size} has {}", self.name, deployment.status));
             }
@@ -222,8 +234,11 @@ impl Owner {
 
 /// An object that has lost all its owners.
 pub(super) fn garbage(snapshot: &Snapshot) -> Option<String> {
-    let all =
-        || snapshot.range(CONFIG_MAPS, None).filter_map(|entry| api_json::from_slice::<Object>(&entry.value()).ok());
+    let all = || {
+        snapshot
+            .range(CONFIG_MAPS, None)
+            .filter_map(|entry| api_json::from_slice::<Object>(&entry.value()).ok())
+    };
     let uids: Vec<String> = all().map(|object| object.metadata.uid).collect();
     all()
         .find(|object| {

@@ -26,7 +26,8 @@ async fn run(cluster: Arc<Cluster>, mut rng: Rng, number: u64) {
         cluster.clock.sleep(pause_us).await;
         let Some(store) = cluster.pick(&mut rng) else { continue };
         let Some(current) = epoch.filter(|_| !rng.permille(100)) else {
-            let outcomes = propose(&cluster, &*store, vec![Command::OpenEpoch { holder: number }]).await;
+            let outcomes =
+                propose(&cluster, &*store, vec![Command::OpenEpoch { holder: number }]).await;
             if let Some([Outcome::EpochOpened { epoch: opened, .. }]) = outcomes.as_deref() {
                 epoch = Some(*opened);
             }

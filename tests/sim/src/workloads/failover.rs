@@ -23,10 +23,13 @@ const REPLICAS: u64 = 3;
 const PAUSE_US: u64 = 200_000;
 
 pub fn start(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
-    let switches = [0, 1].map(|number| node::start_fencing(cluster, rng.fork(1000 + number), number, SCENARIO.name));
+    let switches = [0, 1]
+        .map(|number| node::start_fencing(cluster, rng.fork(1000 + number), number, SCENARIO.name));
     SCENARIO.start(cluster, rng, clients);
     cluster.with_history(|history| history.busy += 1);
-    cluster.spawner.spawn(WORLD, stop_a_node(User::new(cluster.clone(), rng.fork(2000), "user"), switches));
+    cluster
+        .spawner
+        .spawn(WORLD, stop_a_node(User::new(cluster.clone(), rng.fork(2000), "user"), switches));
 }
 
 /// The node comes back around the time of the leader's decision, or only when all pods serve on the other.
@@ -38,7 +41,9 @@ async fn stop_a_node(mut user: User, switches: [Arc<AtomicBool>; 2]) {
         user.cluster.clock.sleep(user.rng.between(5_000_000, 13_000_000)).await;
     } else {
         let name = format!("{}{number}", SCENARIO.name);
-        let has_left = |seen: &Snapshot| SCENARIO.unless(PODS, seen, |pod| pod.spec["nodeName"] != name.as_str());
+        let has_left = |seen: &Snapshot| {
+            SCENARIO.unless(PODS, seen, |pod| pod.spec["nodeName"] != name.as_str())
+        };
         wait(&mut user, |seen| has_left(seen).or_else(|| waits_for(seen))).await;
     }
     switches[number].store(false, Ordering::Relaxed);
@@ -48,8 +53,11 @@ async fn stop_a_node(mut user: User, switches: [Arc<AtomicBool>; 2]) {
 }
 
 async fn wait(user: &mut User, reason: impl Fn(&Snapshot) -> Option<String>) {
-    while let Some(why) = user.read().map_or(Some("no member serves".to_owned()), |seen| reason(&seen)) {
-        user.cluster.with_history(|history| history.waits_for.insert("the stopped node".to_owned(), why));
+    while let Some(why) =
+        user.read().map_or(Some("no member serves".to_owned()), |seen| reason(&seen))
+    {
+        user.cluster
+            .with_history(|history| history.waits_for.insert("the stopped node".to_owned(), why));
         user.pause(PAUSE_US).await;
     }
 }
@@ -69,6 +77,10 @@ fn act(rng: &mut Rng, snapshot: &Snapshot) -> Option<Call> {
 
 fn waits_for(snapshot: &Snapshot) -> Option<String> {
     let is_missing = SCENARIO.list(SETS, snapshot).next().is_none();
-    let unready = || SCENARIO.unless(SETS, snapshot, |set| set.reports(&["replicas", "readyReplicas"], set.replicas()));
+    let unready = || {
+        SCENARIO.unless(SETS, snapshot, |set| {
+            set.reports(&["replicas", "readyReplicas"], set.replicas())
+        })
+    };
     is_missing.then(|| "there is no StatefulSet".to_owned()).or_else(unready)
 }

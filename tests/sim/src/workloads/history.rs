@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_state::object_history::{HistoryReader, PastVersion, Scope, Unreadable};
 use raft_state::store::{ReadLevel, Store};
-use raft_state::{Action, Attribution, Author, Command, Expect, HistoryCommand, ObjectCommand, Revision};
+use raft_state::{
+    Action, Attribution, Author, Command, Expect, HistoryCommand, ObjectCommand, Revision,
+};
 use tests_solo::TestKeyring;
 
 use super::objects::{object, propose};
@@ -15,7 +17,8 @@ use crate::common::rng::Rng;
 use crate::common::tasks::WORLD;
 
 /// Its own keys, and those of the workload `objects`.
-const PREFIXES: [&str; 3] = ["/registry/core/services/", "/registry/core/configmaps/", "/registry/core/secrets/"];
+const PREFIXES: [&str; 3] =
+    ["/registry/core/services/", "/registry/core/configmaps/", "/registry/core/secrets/"];
 
 /// How far back it lists changes: lists of all would take most of a world's time.
 const LISTED_MAX: Revision = 60;
@@ -37,15 +40,23 @@ async fn run(cluster: Arc<Cluster>, mut rng: Rng) {
         let command = if !read(&cluster, &*store, &mut rng) {
             Command::History(HistoryCommand::Keep { time_ms, excluded: Vec::new() })
         } else if rng.permille(30) {
-            Command::History(HistoryCommand::Prune { through: known.saturating_sub(rng.below(200)), time_ms })
+            Command::History(HistoryCommand::Prune {
+                through: known.saturating_sub(rng.below(200)),
+                time_ms,
+            })
         } else {
             written += 1;
             let user = format!("history-{written}");
             let key = format!("{}default/s{}", PREFIXES[0], rng.below(3)).into();
-            let action = if rng.permille(400) { Action::Delete } else { Action::Put(object(&user)) };
-            let write = Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action });
+            let action =
+                if rng.permille(400) { Action::Delete } else { Action::Put(object(&user)) };
+            let write =
+                Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action });
             let authors = vec![Author { user, client: String::new() }];
-            Command::Attributed(Attribution { time_ms, authors, is_heartbeat: false }, Box::new(write))
+            Command::Attributed(
+                Attribution { time_ms, authors, is_heartbeat: false },
+                Box::new(write),
+            )
         };
         propose(&cluster, &*store, vec![command]).await;
     }
@@ -67,12 +78,17 @@ fn read(cluster: &Cluster, store: &dyn Store, rng: &mut Rng) -> bool {
         let prefix = Bytes::from(*rng.pick(&PREFIXES).unwrap_or(&PREFIXES[0]));
         let entries = objects_at(&mut reader, &prefix, revision);
         // A row is missing. No state has such a key, so the checker reports the read.
-        let entries = entries.unwrap_or_else(|Unreadable(why)| vec![(why.into(), revision, Bytes::new())]);
+        let entries =
+            entries.unwrap_or_else(|Unreadable(why)| vec![(why.into(), revision, Bytes::new())]);
         let (sent_us, level) = (cluster.clock.now_us(), ReadLevel::Exact(revision));
-        let mut list =
-            ChangeList { after: revision, until: live.revision().min(revision + LISTED_MAX), changes: Vec::new() };
+        let mut list = ChangeList {
+            after: revision,
+            until: live.revision().min(revision + LISTED_MAX),
+            changes: Vec::new(),
+        };
         let mut after = revision;
-        while let Some(change) = reader.next_change(Scope::Cluster, after).expect("memory is readable")
+        while let Some(change) =
+            reader.next_change(Scope::Cluster, after).expect("memory is readable")
             && change.revision <= list.until
         {
             after = change.revision;

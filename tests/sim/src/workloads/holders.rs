@@ -55,11 +55,14 @@ async fn run(cluster: Arc<Cluster>, mut rng: Rng, first: i64) {
             cluster.clock.sleep(pause_us).await;
             let Some(store) = cluster.pick(&mut rng) else { continue };
             let sent_us = cluster.clock.now_us();
-            let renewed = store.lease_keep_alive(vec![id], cluster.clock.instant(sent_us + LIMIT_US)).await;
+            let renewed =
+                store.lease_keep_alive(vec![id], cluster.clock.instant(sent_us + LIMIT_US)).await;
             match renewed.as_deref() {
                 Ok([Some(time)]) => {
                     let answer = promise_of_answer(id, time, sent_us, cluster.clock.now_us());
-                    cluster.with_history(|history| history.lease_renewals.extend([renewal(sent_us), answer]));
+                    cluster.with_history(|history| {
+                        history.lease_renewals.extend([renewal(sent_us), answer])
+                    });
                 }
                 Ok(_) => break,
                 // It may have been renewed.

@@ -6,13 +6,13 @@ use raft_state::Snapshot;
 use super::scenario::{Call, Resource, Scenario};
 use crate::common::rng::Rng;
 
-pub static SCENARIO: Scenario = Scenario { name: "jobs", nodes: 2, setup: |rng| vec![job(rng)], act, waits_for };
+pub static SCENARIO: Scenario =
+    Scenario { name: "jobs", nodes: 2, setup: |rng| vec![job(rng)], act, waits_for };
 
 pub const JOBS: Resource = ("batch", "jobs");
 
 fn job(rng: &mut Rng) -> Call {
-    let mut spec =
-        json!({"completions": rng.between(1, 4), "parallelism": rng.between(1, 3), "template": SCENARIO.template()});
+    let mut spec = json!({"completions": rng.between(1, 4), "parallelism": rng.between(1, 3), "template": SCENARIO.template()});
     spec["template"]["spec"]["restartPolicy"] = "Never".into();
     if rng.permille(400) {
         spec["completionMode"] = "Indexed".into();

@@ -66,15 +66,69 @@ macro_rules! scenario {
 
 /// One row each.
 pub static ALL: &[Workload] = &[
-    Workload { name: "objects", chance_permille: 850, most: 6, needs: Needs::Stores, start: objects::start },
-    Workload { name: "watches", chance_permille: 700, most: 6, needs: Needs::Stores, start: watches::start },
-    Workload { name: "epochs", chance_permille: 500, most: 3, needs: Needs::Stores, start: epochs::start },
-    Workload { name: "bank", chance_permille: 400, most: 3, needs: Needs::Stores, start: bank::start },
-    Workload { name: "leases", chance_permille: 350, most: 3, needs: Needs::Stores, start: leases::start },
-    Workload { name: "compaction", chance_permille: 400, most: 1, needs: Needs::Stores, start: compaction::start },
-    Workload { name: "deployments", chance_permille: 50, most: 2, needs: Needs::Managers, start: deployments::start },
-    Workload { name: "holders", chance_permille: 350, most: 3, needs: Needs::LeaseKeepers, start: holders::start },
-    Workload { name: "owners", chance_permille: 30, most: 2, needs: Needs::Managers, start: owners::start },
+    Workload {
+        name: "objects",
+        chance_permille: 850,
+        most: 6,
+        needs: Needs::Stores,
+        start: objects::start,
+    },
+    Workload {
+        name: "watches",
+        chance_permille: 700,
+        most: 6,
+        needs: Needs::Stores,
+        start: watches::start,
+    },
+    Workload {
+        name: "epochs",
+        chance_permille: 500,
+        most: 3,
+        needs: Needs::Stores,
+        start: epochs::start,
+    },
+    Workload {
+        name: "bank",
+        chance_permille: 400,
+        most: 3,
+        needs: Needs::Stores,
+        start: bank::start,
+    },
+    Workload {
+        name: "leases",
+        chance_permille: 350,
+        most: 3,
+        needs: Needs::Stores,
+        start: leases::start,
+    },
+    Workload {
+        name: "compaction",
+        chance_permille: 400,
+        most: 1,
+        needs: Needs::Stores,
+        start: compaction::start,
+    },
+    Workload {
+        name: "deployments",
+        chance_permille: 50,
+        most: 2,
+        needs: Needs::Managers,
+        start: deployments::start,
+    },
+    Workload {
+        name: "holders",
+        chance_permille: 350,
+        most: 3,
+        needs: Needs::LeaseKeepers,
+        start: holders::start,
+    },
+    Workload {
+        name: "owners",
+        chance_permille: 30,
+        most: 2,
+        needs: Needs::Managers,
+        start: owners::start,
+    },
     scenario!(stateful_sets, 1),
     scenario!(daemon_sets, 1),
     scenario!(jobs, 2),
@@ -82,16 +136,52 @@ pub static ALL: &[Workload] = &[
     scenario!(quotas, 4),
     scenario!(cron_jobs, 1),
     // It outlasts other worlds by far, and runs only when it is named.
-    Workload { name: "failover", chance_permille: 0, most: 1, needs: Needs::Managers, start: failover::start },
-    Workload { name: "history", chance_permille: 100, most: 1, needs: Needs::Stores, start: history::start },
+    Workload {
+        name: "failover",
+        chance_permille: 0,
+        most: 1,
+        needs: Needs::Managers,
+        start: failover::start,
+    },
+    Workload {
+        name: "history",
+        chance_permille: 100,
+        most: 1,
+        needs: Needs::Stores,
+        start: history::start,
+    },
     // It runs only when it is named: `history` would prune what it needs.
-    Workload { name: "undo", chance_permille: 0, most: 1, needs: Needs::Managers, start: undo::start },
+    Workload {
+        name: "undo",
+        chance_permille: 0,
+        most: 1,
+        needs: Needs::Managers,
+        start: undo::start,
+    },
     // For the script `spare-follower`: it needs a world in which nobody else asks a follower.
-    Workload { name: "at_leader", chance_permille: 0, most: 4, needs: Needs::Stores, start: objects::start_at_leader },
+    Workload {
+        name: "at_leader",
+        chance_permille: 0,
+        most: 4,
+        needs: Needs::Stores,
+        start: objects::start_at_leader,
+    },
     // It runs only when it is named, for its binding is no object that managers could read.
-    Workload { name: "rights", chance_permille: 0, most: 4, needs: Needs::Stores, start: rights::start },
+    Workload {
+        name: "rights",
+        chance_permille: 0,
+        most: 4,
+        needs: Needs::Stores,
+        start: rights::start,
+    },
     // For the script `disk-loss`, whose worlds are too long for busy clients.
-    Workload { name: "occasional", chance_permille: 0, most: 3, needs: Needs::Stores, start: objects::start_slow },
+    Workload {
+        name: "occasional",
+        chance_permille: 0,
+        most: 3,
+        needs: Needs::Stores,
+        start: objects::start_slow,
+    },
 ];
 
 /// Whether one of these rows needs managers.

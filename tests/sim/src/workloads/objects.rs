@@ -28,7 +28,12 @@ pub fn start(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
 
 /// Starts clients that keep the leader busy and ask no follower, so that the leader holds entries back from a spare one.
 pub fn start_at_leader(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
-    spawn(cluster, rng, clients, Shape { keys: 8, pause_us: 1_000, pick: |cluster, _| cluster.leader() });
+    spawn(
+        cluster,
+        rng,
+        clients,
+        Shape { keys: 8, pause_us: 1_000, pick: |cluster, _| cluster.leader() },
+    );
 }
 
 /// Starts clients that make a few calls a second.
@@ -72,11 +77,18 @@ struct Client {
 
 /// An object that holds a text. Clients write no text twice.
 pub fn object(text: &str) -> Payload {
-    Payload::Object { json: Bytes::from(format!(r#"{{"metadata":{{"name":"x"}},"data":"{text}"}}"#)), splice_at: 13 }
+    Payload::Object {
+        json: Bytes::from(format!(r#"{{"metadata":{{"name":"x"}},"data":"{text}"}}"#)),
+        splice_at: 13,
+    }
 }
 
 /// Proposes commands and records their outcomes.
-pub async fn propose(cluster: &Cluster, store: &dyn Store, commands: Vec<Command>) -> Option<Vec<Outcome>> {
+pub async fn propose(
+    cluster: &Cluster,
+    store: &dyn Store,
+    commands: Vec<Command>,
+) -> Option<Vec<Outcome>> {
     let sent_us = cluster.clock.now_us();
     let floor = cluster.with_history(|history| history.known_revision);
     let deadline = cluster.clock.instant(sent_us + LIMIT_US);
@@ -119,7 +131,10 @@ impl Client {
 
     fn key(&mut self) -> Bytes {
         let resource = self.rng.pick(&RESOURCES).unwrap_or(&RESOURCES[0]);
-        Bytes::from(format!("/registry/core/{resource}/default/k{}", self.rng.below(self.shape.keys)))
+        Bytes::from(format!(
+            "/registry/core/{resource}/default/k{}",
+            self.rng.below(self.shape.keys)
+        ))
     }
 
     fn command(&mut self) -> Command {
@@ -158,15 +173,24 @@ impl Client {
         };
         let prefix = match self.rng.permille(500) {
             true => self.key(),
-            false => Bytes::from(format!("/registry/core/{}/", self.rng.pick(&RESOURCES).unwrap_or(&RESOURCES[0]))),
+            false => Bytes::from(format!(
+                "/registry/core/{}/",
+                self.rng.pick(&RESOURCES).unwrap_or(&RESOURCES[0])
+            )),
         };
         let snapshot = match store.read(level, clock.instant(sent_us + LIMIT_US)).await {
             Ok(snapshot) => snapshot,
             // Watches check whether the floor is the true one.
-            Err(ReadError::Compacted { .. } | ReadError::DeadlineExceeded { .. } | ReadError::Stopping(_)) => return,
+            Err(
+                ReadError::Compacted { .. }
+                | ReadError::DeadlineExceeded { .. }
+                | ReadError::Stopping(_),
+            ) => return,
         };
-        let entries: Vec<_> =
-            snapshot.range(&prefix, None).map(|entry| (entry.key_bytes(), entry.mod_revision, entry.bytes())).collect();
+        let entries: Vec<_> = snapshot
+            .range(&prefix, None)
+            .map(|entry| (entry.key_bytes(), entry.mod_revision, entry.bytes()))
+            .collect();
         for (key, revision, _) in &entries {
             self.seen.insert(key.clone(), *revision);
         }

@@ -83,23 +83,35 @@ impl Owner {
 
     /// Creates an object with owners; returns a reference to it when it can be read.
     async fn create(&mut self, name: &str, owners: &[Value]) -> Option<Value> {
-        let map = json!({"metadata": {"name": name, "namespace": NAMESPACE, "ownerReferences": owners}});
+        let map =
+            json!({"metadata": {"name": name, "namespace": NAMESPACE, "ownerReferences": owners}});
         drop(self.user.call(&address("", "configmaps", name), Verb::Create(map)).await);
         let object = read(&self.user.read()?, &key("core", "configmaps", name))?;
         let uid = object.metadata.uid;
-        Some(json!({"apiVersion": "v1", "kind": "ConfigMap", "name": name, "uid": uid, "blockOwnerDeletion": true}))
+        Some(
+            json!({"apiVersion": "v1", "kind": "ConfigMap", "name": name, "uid": uid, "blockOwnerDeletion": true}),
+        )
     }
 
     async fn delete(&mut self, name: &str) {
-        let verb = Verb::Delete { uid: None, at: None, grace_period_s: None, propagation: Some("Foreground") };
+        let verb = Verb::Delete {
+            uid: None,
+            at: None,
+            grace_period_s: None,
+            propagation: Some("Foreground"),
+        };
         drop(self.user.call(&address("", "configmaps", name), verb).await);
     }
 
     /// Why this user is not done: a deleted object still exists, or one that has lost its owners.
     fn waits_for(&mut self) -> Option<String> {
         let Some(snapshot) = self.user.read() else { return Some("no member serves".to_owned()) };
-        let mut all = snapshot.range(CONFIG_MAPS, None).filter_map(|e| api_json::from_slice::<Object>(&e.value()).ok());
+        let mut all = snapshot
+            .range(CONFIG_MAPS, None)
+            .filter_map(|e| api_json::from_slice::<Object>(&e.value()).ok());
         let going = all.find(|object| object.metadata.deletion_timestamp.is_some());
-        going.map(|object| format!("{} was deleted, and exists", object.metadata.name)).or_else(|| garbage(&snapshot))
+        going
+            .map(|object| format!("{} was deleted, and exists", object.metadata.name))
+            .or_else(|| garbage(&snapshot))
     }
 }

@@ -28,15 +28,24 @@ async fn run(cluster: Arc<Cluster>, mut rng: Rng, number: u64) {
         let Some(store) = cluster.pick(&mut rng) else { continue };
         written += 1;
         let write = |key: &'static str, action| {
-            Command::Object(ObjectCommand { key: key.into(), epoch: None, expect: Expect::Any, action })
+            Command::Object(ObjectCommand {
+                key: key.into(),
+                epoch: None,
+                expect: Expect::Any,
+                action,
+            })
         };
-        let (put, snapshot) = (Action::Put(object(&format!("rights-{number}-{written}"))), store.snapshot());
+        let (put, snapshot) =
+            (Action::Put(object(&format!("rights-{number}-{written}"))), store.snapshot());
         let command = match snapshot.get(BINDING.as_bytes()) {
             None => write(BINDING, put),
             Some(_) if rng.permille(200) => write(BINDING, Action::Delete),
             Some(_) => {
                 let premise = Premise::new(snapshot.policies(), Vec::new());
-                Command::Premised(premise, Box::new(write("/registry/core/configmaps/rights/k", put)))
+                Command::Premised(
+                    premise,
+                    Box::new(write("/registry/core/configmaps/rights/k", put)),
+                )
             }
         };
         propose(&cluster, &*store, vec![command]).await;

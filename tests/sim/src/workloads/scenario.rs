@@ -42,11 +42,15 @@ pub struct Scenario {
 impl Scenario {
     /// Starts the nodes and the users.
     pub fn start(&'static self, cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
-        (0..self.nodes)
-            .for_each(|number| node::start_in_pool(cluster, rng.fork(1000 + number), number, Some(self.name)));
+        (0..self.nodes).for_each(|number| {
+            node::start_in_pool(cluster, rng.fork(1000 + number), number, Some(self.name))
+        });
         for number in 0..clients {
             cluster.with_history(|history| history.busy += 1);
-            cluster.spawner.spawn(WORLD, self.run(User::new(cluster.clone(), rng.fork(number), "user"), number == 0));
+            cluster.spawner.spawn(
+                WORLD,
+                self.run(User::new(cluster.clone(), rng.fork(number), "user"), number == 0),
+            );
         }
     }
 
@@ -56,13 +60,18 @@ impl Scenario {
         }
         while !user.cluster.with_history(|history| history.closing) {
             user.pause(PAUSE_US).await;
-            if let Some((address, verb)) = user.read().and_then(|snapshot| (self.act)(&mut user.rng, &snapshot)) {
+            if let Some((address, verb)) =
+                user.read().and_then(|snapshot| (self.act)(&mut user.rng, &snapshot))
+            {
                 // The log shows the outcome.
                 drop(user.call(&address, verb).await);
             }
         }
-        while let Some(why) = user.read().map_or(Some("no member serves".to_owned()), |seen| (self.waits_for)(&seen)) {
-            user.cluster.with_history(|history| history.waits_for.insert(self.name.to_owned(), why));
+        while let Some(why) =
+            user.read().map_or(Some("no member serves".to_owned()), |seen| (self.waits_for)(&seen))
+        {
+            user.cluster
+                .with_history(|history| history.waits_for.insert(self.name.to_owned(), why));
             user.pause(PAUSE_US).await;
         }
         user.cluster.with_history(|history| {
@@ -81,7 +90,9 @@ impl Scenario {
                     .map(|answer| answer.map_err(|status| (status.reason, status)))
                 {
                     Some(Ok(_) | Err((StatusReason::AlreadyExists, _))) => break,
-                    Some(Err((StatusReason::Invalid, status))) => panic!("the scenario is wrong: {}", status.message),
+                    Some(Err((StatusReason::Invalid, status))) => {
+                        panic!("the scenario is wrong: {}", status.message)
+                    }
                     _ => user.pause(PAUSE_US).await,
                 }
             }
@@ -90,7 +101,12 @@ impl Scenario {
 
     pub fn address(&self, (group, plural): Resource, name: &str) -> Address {
         let is_global = matches!(plural, "namespaces" | "persistentvolumes" | "storageclasses");
-        Address { group, plural, namespace: if is_global { "" } else { self.name }.to_owned(), name: name.to_owned() }
+        Address {
+            group,
+            plural,
+            namespace: if is_global { "" } else { self.name }.to_owned(),
+            name: name.to_owned(),
+        }
     }
 
     pub fn create(&self, resource: Resource, name: &str, mut object: Value) -> Call {
@@ -105,12 +121,21 @@ impl Scenario {
     /// Changes the template of a workload.
     pub fn roll(&self, resource: Resource, name: &str, rng: &mut Rng) -> Call {
         let annotations = json!({"version": rng.below(3).to_string()});
-        self.patch(resource, name, json!({"spec": {"template": {"metadata": {"annotations": annotations}}}}))
+        self.patch(
+            resource,
+            name,
+            json!({"spec": {"template": {"metadata": {"annotations": annotations}}}}),
+        )
     }
 
     pub fn any_pod(&self, rng: &mut Rng, snapshot: &Snapshot) -> Option<Address> {
         let pods: Vec<_> = self.list(PODS, snapshot).collect();
-        Some(self.address(PODS, &pods.get(rng.below(pods.len().max(1) as u64) as usize)?.metadata.name))
+        Some(
+            self.address(
+                PODS,
+                &pods.get(rng.below(pods.len().max(1) as u64) as usize)?.metadata.name,
+            ),
+        )
     }
 
     pub fn delete_any_pod(&self, rng: &mut Rng, snapshot: &Snapshot) -> Option<Call> {
@@ -122,18 +147,26 @@ impl Scenario {
 
     /// What the keys of a resource in its namespace begin with.
     fn prefix(&self, (group, plural): Resource) -> Vec<u8> {
-        format!("/registry/{}/{plural}/{}/", if group.is_empty() { "core" } else { group }, self.name).into_bytes()
+        format!(
+            "/registry/{}/{plural}/{}/",
+            if group.is_empty() { "core" } else { group },
+            self.name
+        )
+        .into_bytes()
     }
 
     /// The object of an event, if it is of this resource and in its namespace.
     pub fn object(&self, resource: Resource, event: &Event) -> Option<Object> {
         let namespace = event.entry.key.rsplit(|byte| *byte == b'/').nth(1)?;
-        (namespace == self.name.as_bytes()).then(|| objects::object(event, &self.prefix(resource)))?
+        (namespace == self.name.as_bytes())
+            .then(|| objects::object(event, &self.prefix(resource)))?
     }
 
     pub fn list(&self, resource: Resource, snapshot: &Snapshot) -> std::vec::IntoIter<Object> {
         let prefix = self.prefix(resource);
-        let objects = snapshot.range(&prefix, None).filter_map(|entry| api_json::from_slice(&entry.value()).ok());
+        let objects = snapshot
+            .range(&prefix, None)
+            .filter_map(|entry| api_json::from_slice(&entry.value()).ok());
         objects.collect::<Vec<_>>().into_iter()
     }
 

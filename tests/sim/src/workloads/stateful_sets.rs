@@ -24,7 +24,11 @@ fn setup(rng: &mut Rng) -> Vec<Call> {
             "storageClassName": "disks", "capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"],
             "local": {"path": "/disk"}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
         });
-        calls.push(SCENARIO.create(("", "persistentvolumes"), &format!("disk-{number}"), json!({"spec": spec})));
+        calls.push(SCENARIO.create(
+            ("", "persistentvolumes"),
+            &format!("disk-{number}"),
+            json!({"spec": spec}),
+        ));
     }
     let claim = json!({"storageClassName": "disks", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
     let policy = if rng.permille(600) { "Parallel" } else { "OrderedReady" };
@@ -40,13 +44,18 @@ fn setup(rng: &mut Rng) -> Vec<Call> {
 fn act(rng: &mut Rng, snapshot: &Snapshot) -> Option<Call> {
     match rng.below(8) {
         0 => Some(SCENARIO.roll(SETS, "db", rng)),
-        1 | 2 => Some(SCENARIO.patch(SETS, "db", json!({"spec": {"replicas": rng.between(0, SIZE_MAX)}}))),
+        1 | 2 => Some(SCENARIO.patch(
+            SETS,
+            "db",
+            json!({"spec": {"replicas": rng.between(0, SIZE_MAX)}}),
+        )),
         3 => SCENARIO.delete_any_pod(rng, snapshot),
         _ => None,
     }
 }
 
 fn waits_for(snapshot: &Snapshot) -> Option<String> {
-    SCENARIO
-        .unless(SETS, snapshot, |set| set.reports(&["replicas", "updatedReplicas", "readyReplicas"], set.replicas()))
+    SCENARIO.unless(SETS, snapshot, |set| {
+        set.reports(&["replicas", "updatedReplicas", "readyReplicas"], set.replicas())
+    })
 }

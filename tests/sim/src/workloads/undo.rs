@@ -98,7 +98,9 @@ impl User {
     /// Returns what was deleted, and what the namespace had before.
     async fn fill_and_delete(&mut self, namespace: &str) -> Result<(Key, Contents)> {
         let mut made = vec![(Key::core(NAMESPACES, "", namespace), "v1")];
-        self.client.send("/api/v1/namespaces", Request::Create(&json!({"metadata": {"name": namespace}}))).await?;
+        self.client
+            .send("/api/v1/namespaces", Request::Create(&json!({"metadata": {"name": namespace}})))
+            .await?;
         let (mut references, mut sets) = (Vec::<Value>::new(), 0);
         for number in 0..OBJECTS {
             let resource @ (_, api_version, kind) = RESOURCES[self.rng.index(4)];
@@ -107,16 +109,17 @@ impl User {
                 "Service" => json!({"spec": {"ports": [{"port": 80}]}}),
                 "Deployment" => {
                     sets += 1;
-                    let template =
-                        json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "a"}]}});
+                    let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "a"}]}});
                     json!({"spec": {"replicas": 0, "selector": {"matchLabels": labels}, "template": template}})
                 }
                 _ => json!({"data": {"k": format!("AAA{number}")}}),
             };
-            let owners: Vec<Value> = references.iter().filter(|_| self.rng.permille(400)).cloned().collect();
+            let owners: Vec<Value> =
+                references.iter().filter(|_| self.rng.permille(400)).cloned().collect();
             object["metadata"] = json!({"name": name, "labels": labels, "ownerReferences": owners});
             let key = key(resource, namespace, &name);
-            let created = self.client.send(&key.collection(api_version), Request::Create(&object)).await?;
+            let created =
+                self.client.send(&key.collection(api_version), Request::Create(&object)).await?;
             let uid = meta(&created).uid();
             references.push(
                 json!({"apiVersion": api_version, "kind": kind, "name": name, "uid": uid, "blockOwnerDeletion": true}),
@@ -133,15 +136,24 @@ impl User {
         let (deleted, api_version) = made.swap_remove(self.rng.index(made.len()));
         let policies = if deleted.is(NAMESPACES) { 1 } else { 3 };
         let policy = ["Background", "Foreground", "Orphan"][self.rng.index(policies)];
-        self.client.send(&deleted.path(api_version), Request::Delete(&json!({"propagationPolicy": policy}))).await?;
+        self.client
+            .send(
+                &deleted.path(api_version),
+                Request::Delete(&json!({"propagationPolicy": policy})),
+            )
+            .await?;
         Ok((deleted, before))
     }
 
     async fn undo(&self, namespace: &str, deleted: &Key) -> Result<()> {
         let (changes, _) = self.undo.changes_since(&Key::core("", namespace, ""), "", 0).await?;
-        let chosen = changes.into_iter().find(|change| change.key == *deleted && change.is_deletion());
+        let chosen =
+            changes.into_iter().find(|change| change.key == *deleted && change.is_deletion());
         let changes = vec![chosen.context("the history lacks the deletion")?];
-        let mut undo = Undo::new(&self.undo, Choice { changes, caller: "jane".to_owned(), ..Choice::default() });
+        let mut undo = Undo::new(
+            &self.undo,
+            Choice { changes, caller: "jane".to_owned(), ..Choice::default() },
+        );
         let result = Box::pin(undo.converge(TIMEOUT)).await?;
         ensure!(result.problems.is_empty(), "not undone: {:?}", result.problems);
         Ok(())
@@ -149,21 +161,28 @@ impl User {
 
     async fn compare(&self, namespace: &str, before: &Contents) -> Result<()> {
         let after = self.contents(namespace).await?;
-        let differs = before.keys().chain(after.keys()).find(|name| before.get(*name) != after.get(*name));
+        let differs =
+            before.keys().chain(after.keys()).find(|name| before.get(*name) != after.get(*name));
         let Some(name) = differs else { return Ok(()) };
-        let [was, is] = [before, &after].map(|contents| contents.get(name).cloned().unwrap_or_default());
+        let [was, is] =
+            [before, &after].map(|contents| contents.get(name).cloned().unwrap_or_default());
         anyhow::bail!("{name} was {was}, and is {is}")
     }
 
     async fn contents(&self, namespace: &str) -> Result<Contents> {
         let mut objects = Vec::new();
         for resource in RESOURCES {
-            let list = self.client.send(&key(resource, namespace, "").path(resource.1), Request::Get).await?;
+            let list = self
+                .client
+                .send(&key(resource, namespace, "").path(resource.1), Request::Get)
+                .await?;
             objects.extend(list["items"].as_array().into_iter().flatten().cloned());
         }
-        objects.retain(|object| meta(object).labels().contains_key("undo") && !is_terminating(object));
+        objects
+            .retain(|object| meta(object).labels().contains_key("undo") && !is_terminating(object));
         // A member that dies in a Service's deletion leaves the address allocated for a while, and the undo takes another.
-        for spec in objects.iter_mut().filter_map(|object| object.get_mut("spec")?.as_object_mut()) {
+        for spec in objects.iter_mut().filter_map(|object| object.get_mut("spec")?.as_object_mut())
+        {
             spec.remove("clusterIP");
             spec.remove("clusterIPs");
         }
@@ -174,7 +193,8 @@ impl User {
             let mut owners: Vec<&str> =
                 owners.map(|owner| names.get(owner.uid()).copied().unwrap_or("(gone)")).collect();
             owners.sort_unstable();
-            let content = json!([object["metadata"]["labels"], object["data"], object["spec"], owners]);
+            let content =
+                json!([object["metadata"]["labels"], object["data"], object["spec"], owners]);
             (meta(object).name().to_owned(), content)
         };
         Ok(objects.iter().map(describe).collect())

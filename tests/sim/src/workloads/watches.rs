@@ -14,13 +14,15 @@ use crate::common::tasks::WORLD;
 pub fn start(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
     for number in 0..clients {
         let mut rng = rng.fork(number);
-        let prefixes = ["/registry/core/configmaps/", "/registry/core/secrets/", "/registry/", "", "bank/"];
+        let prefixes =
+            ["/registry/core/configmaps/", "/registry/core/secrets/", "/registry/", "", "bank/"];
         let prefix = Bytes::from_static(rng.pick(&prefixes).unwrap_or(&prefixes[0]).as_bytes());
         let index = cluster.with_history(|history| {
             history.watches.push(Watch { prefix: prefix.clone(), items: Vec::new() });
             history.watches.len() - 1
         });
-        let watcher = Watcher { cluster: cluster.clone(), rng, index, prefix, after: None, rewind: 0 };
+        let watcher =
+            Watcher { cluster: cluster.clone(), rng, index, prefix, after: None, rewind: 0 };
         cluster.spawner.spawn(WORLD, watcher.run());
     }
 }

@@ -27,8 +27,13 @@ impl Api {
                 Call { content_type: "application/apply-patch+yaml", ..call }
             }
             Self::Grpc => {
-                let put = v1::Op { op: Some(v1::op::Op::Put(v1::PutOp { key, value: value.into(), lease: 0 })) };
-                from_message("trireme.v1.Store.Txn", &v1::TxnRequest { then: vec![put], ..Default::default() })
+                let put = v1::Op {
+                    op: Some(v1::op::Op::Put(v1::PutOp { key, value: value.into(), lease: 0 })),
+                };
+                from_message(
+                    "trireme.v1.Store.Txn",
+                    &v1::TxnRequest { then: vec![put], ..Default::default() },
+                )
             }
             Self::Etcd => from_message(
                 "etcdserverpb.KV.Put",
@@ -41,8 +46,13 @@ impl Api {
         let key = key(namespace, name);
         match self {
             Self::Rest => Call::get("get", format!("{}/{name}", config_maps(namespace))),
-            Self::Grpc => from_message("trireme.v1.Store.Get", &v1::GetRequest { key, freshness: None }),
-            Self::Etcd => from_message("etcdserverpb.KV.Range", &etcd::RangeRequest { key, ..Default::default() }),
+            Self::Grpc => {
+                from_message("trireme.v1.Store.Get", &v1::GetRequest { key, freshness: None })
+            }
+            Self::Etcd => from_message(
+                "etcdserverpb.KV.Range",
+                &etcd::RangeRequest { key, ..Default::default() },
+            ),
         }
     }
 
@@ -52,10 +62,14 @@ impl Api {
             Self::Rest => Call::get("list", config_maps(namespace)),
             Self::Grpc => {
                 let keys = Some(v1::KeyRange { start, end: Some(v1::key_range::End::Before(end)) });
-                from_message("trireme.v1.Store.List", &v1::ListRequest { keys, ..Default::default() })
+                from_message(
+                    "trireme.v1.Store.List",
+                    &v1::ListRequest { keys, ..Default::default() },
+                )
             }
             Self::Etcd => {
-                let request = etcd::RangeRequest { key: start, range_end: end, ..Default::default() };
+                let request =
+                    etcd::RangeRequest { key: start, range_end: end, ..Default::default() };
                 from_message("etcdserverpb.KV.Range", &request)
             }
         }
@@ -66,12 +80,16 @@ impl Api {
         match self {
             Self::Rest => {
                 // A day is longer than any phase.
-                let query = format!("watch=true&timeoutSeconds=86400&fieldSelector=metadata.name%3D{name}");
+                let query =
+                    format!("watch=true&timeoutSeconds=86400&fieldSelector=metadata.name%3D{name}");
                 Call::get("watch", format!("{}?{query}", config_maps(namespace)))
             }
             Self::Grpc => {
                 let keys = Some(v1::KeyRange { start: key, end: None });
-                from_message("trireme.v1.Store.Watch", &v1::WatchRequest { keys, ..Default::default() })
+                from_message(
+                    "trireme.v1.Store.Watch",
+                    &v1::WatchRequest { keys, ..Default::default() },
+                )
             }
             Self::Etcd => etcd_watch(etcd::WatchCreateRequest { key, ..Default::default() }),
         }
@@ -103,5 +121,7 @@ fn config_maps(namespace: &str) -> String {
 }
 
 fn config_map(name: &str, value: &str) -> String {
-    format!(r#"{{"apiVersion":"v1","kind":"ConfigMap","metadata":{{"name":"{name}"}},"data":{{"value":"{value}"}}}}"#)
+    format!(
+        r#"{{"apiVersion":"v1","kind":"ConfigMap","metadata":{{"name":"{name}"}},"data":{{"value":"{value}"}}}}"#
+    )
 }

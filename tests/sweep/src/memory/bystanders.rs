@@ -60,8 +60,10 @@ impl Bystanders {
             // The master may still be releasing what earlier clients held.
             let mut refusal = String::new();
             let started = until("a bystander is served", async || {
-                let start =
-                    async { Bystander::start(&name, api, clients.dial(user, master, api).await?, excused).await };
+                let start = async {
+                    Bystander::start(&name, api, clients.dial(user, master, api).await?, excused)
+                        .await
+                };
                 Ok(start.await.inspect_err(|error| refusal = format!("{error:#}")).ok())
             })
             .await;
@@ -94,7 +96,9 @@ impl Bystanders {
             if let Some(error) = error {
                 findings.push(format!("bystander {name}, in turn {}: {error:#}", turns + 1));
             } else if wait_limit.is_some_and(|limit| *longest_wait >= limit) {
-                findings.push(format!("bystander {name} waited {longest_wait:.1?} for its {slowest_step}"));
+                findings.push(format!(
+                    "bystander {name} waited {longest_wait:.1?} for its {slowest_step}"
+                ));
             }
         }
         findings
@@ -103,7 +107,10 @@ impl Bystanders {
 
 /// A tenant who holds next to nothing opens a new connection, and takes one turn.
 pub(super) async fn check_newcomer(clients: &Clients<'_>, master: usize) -> Result<()> {
-    let client = clients.dial(User::Bystander, master, Api::Rest).await.context("a newcomer's connection")?;
+    let client = clients
+        .dial(User::Bystander, master, Api::Rest)
+        .await
+        .context("a newcomer's connection")?;
     Bystander::start("newcomer", Api::Rest, client, &[]).await.map(drop).context("a newcomer")
 }
 
@@ -117,9 +124,15 @@ struct Bystander {
 }
 
 impl Bystander {
-    async fn start(name: &str, api: Api, client: Client, excused: &'static [Outcome]) -> Result<Self> {
+    async fn start(
+        name: &str,
+        api: Api,
+        client: Client,
+        excused: &'static [Outcome],
+    ) -> Result<Self> {
         let record = watch::Sender::new(Record { name: name.to_owned(), ..Record::default() });
-        let events = measure(&record, "watch", Stream::watch(&client, &api.watch(NAMESPACE, name))).await?;
+        let events =
+            measure(&record, "watch", Stream::watch(&client, &api.watch(NAMESPACE, name))).await?;
         let mut bystander = Self { name: name.to_owned(), api, client, events, excused, record };
         bystander.take_turn().await?;
         // The first turn precedes the accident, so its waits do not count.
@@ -142,7 +155,9 @@ impl Bystander {
         let write = self.api.write(NAMESPACE, &self.name, stamp.clone() + &"x".repeat(VALUE_BYTES));
         if self.send("write", &write, "").await? == Outcome::Served {
             let event = async {
-                while !String::from_utf8_lossy(&self.events.next_of_watch().await?).contains(&stamp) {}
+                while !String::from_utf8_lossy(&self.events.next_of_watch().await?).contains(&stamp)
+                {
+                }
                 Ok(())
             };
             measure(&self.record, "event", event).await?;
@@ -159,7 +174,10 @@ impl Bystander {
             let response = call.send(self.client.clone()).await?;
             if !self.excused.contains(&response.outcome) {
                 response.check_served()?;
-                ensure!(response.text().contains(expected_text), "the response lacks the last write");
+                ensure!(
+                    response.text().contains(expected_text),
+                    "the response lacks the last write"
+                );
             }
             Ok(response.outcome)
         };

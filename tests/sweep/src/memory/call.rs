@@ -84,7 +84,12 @@ impl Response {
     }
 
     pub(super) fn check_served(&self) -> Result<()> {
-        ensure!(self.outcome == Outcome::Served, "{:?}: {:.400}", self.outcome, self.text().trim_end());
+        ensure!(
+            self.outcome == Outcome::Served,
+            "{:?}: {:.400}",
+            self.outcome,
+            self.text().trim_end()
+        );
         Ok(())
     }
 
@@ -94,10 +99,23 @@ impl Response {
 }
 
 impl Call {
-    pub(super) fn rest(verb: &str, method: Method, path: impl Into<String>, body: impl Into<Bytes>) -> Self {
+    pub(super) fn rest(
+        verb: &str,
+        method: Method,
+        path: impl Into<String>,
+        body: impl Into<Bytes>,
+    ) -> Self {
         let content_type = if method == Method::PATCH { MERGE_PATCH } else { JSON };
         let verb = format!("REST {verb}");
-        Self { verb, method, path: path.into(), content_type, accept: JSON, body: body.into(), reading: Reading::Whole }
+        Self {
+            verb,
+            method,
+            path: path.into(),
+            content_type,
+            accept: JSON,
+            body: body.into(),
+            reading: Reading::Whole,
+        }
     }
 
     pub(super) fn get(verb: &str, path: impl Into<String>) -> Self {
@@ -105,20 +123,26 @@ impl Call {
     }
 
     pub(super) fn is_for_etcd(&self) -> bool {
-        self.path.starts_with(GATEWAY) || (self.content_type == GRPC && !self.path.starts_with("/trireme."))
+        self.path.starts_with(GATEWAY)
+            || (self.content_type == GRPC && !self.path.starts_with("/trireme."))
     }
 
     pub(super) fn is_for_tenants(&self) -> bool {
-        (self.content_type != GRPC && !self.is_for_etcd()) || self.path.starts_with("/trireme.v1.Objects/")
+        (self.content_type != GRPC && !self.is_for_etcd())
+            || self.path.starts_with("/trireme.v1.Objects/")
     }
 
     /// An error is a finding.
     pub(super) async fn send(&self, client: Client) -> Result<Response> {
         let exchange = self.exchange(client);
         match self.reading {
-            Reading::Watching => timeout(HOLD_TIME, exchange).await.unwrap_or(Ok(Response::empty(Outcome::Served))),
+            Reading::Watching => {
+                timeout(HOLD_TIME, exchange).await.unwrap_or(Ok(Response::empty(Outcome::Served)))
+            }
             Reading::Slow => exchange.await,
-            Reading::Whole | Reading::Stalling => timeout(HANG_LIMIT, exchange).await.context(Incomplete("hangs"))?,
+            Reading::Whole | Reading::Stalling => {
+                timeout(HANG_LIMIT, exchange).await.context(Incomplete("hangs"))?
+            }
         }
     }
 
@@ -130,9 +154,17 @@ impl Call {
 
     async fn exchange(&self, client: Client) -> Result<Response> {
         let client = client.accepting(self.accept);
-        let response = match client.open(self.method.clone(), &self.path, self.content_type, self.body.clone()).await {
+        let response = match client
+            .open(self.method.clone(), &self.path, self.content_type, self.body.clone())
+            .await
+        {
             Ok(response) => response,
-            Err(error) => return Ok(Response { outcome: Outcome::Unavailable, body: format!("{error:#}").into() }),
+            Err(error) => {
+                return Ok(Response {
+                    outcome: Outcome::Unavailable,
+                    body: format!("{error:#}").into(),
+                });
+            }
         };
 
         let (mut head, mut frames) = response.into_parts();
@@ -174,7 +206,9 @@ impl Call {
                 bail!("refused after the response had begun: {message}")
             }
             // The protocols tell a full store from a busy master only by the message.
-            Code::ResourceExhausted if message.contains("space exceeded") || message.contains("refuses writes") => {
+            Code::ResourceExhausted
+                if message.contains("space exceeded") || message.contains("refuses writes") =>
+            {
                 Outcome::Full
             }
             Code::ResourceExhausted => Outcome::Throttled,

@@ -26,8 +26,12 @@ const V1: Interface = Interface {
     events: "memory.oom_control",
     anonymous: "rss",
 };
-const V2: Interface =
-    Interface { limit: "memory.max", swap: "memory.swap.max", events: "memory.events", anonymous: "anon" };
+const V2: Interface = Interface {
+    limit: "memory.max",
+    swap: "memory.swap.max",
+    events: "memory.events",
+    anonymous: "anon",
+};
 
 /// Dropping it kills its processes and removes it.
 pub(super) struct Cgroup {
@@ -41,15 +45,27 @@ fn parent() -> Result<(PathBuf, Interface)> {
     if let Some((_, path)) = own.lines().find_map(|line| line.split_once(":memory:/")) {
         let mount = Path::new("/sys/fs/cgroup/memory");
         // A container may have only its own cgroup mounted.
-        return Ok((if mount.join(path).exists() { mount.join(path) } else { mount.to_owned() }, V1));
+        return Ok((
+            if mount.join(path).exists() { mount.join(path) } else { mount.to_owned() },
+            V1,
+        ));
     }
 
-    let path = own.lines().find_map(|line| line.strip_prefix("0::/")).context("this process has no memory cgroup")?;
+    let path = own
+        .lines()
+        .find_map(|line| line.strip_prefix("0::/"))
+        .context("this process has no memory cgroup")?;
     let own = Path::new("/sys/fs/cgroup").join(path);
     let parent = own.ancestors().find(|directory| {
-        fs::read_to_string(directory.join("cgroup.subtree_control")).is_ok_and(|enabled| enabled.contains("memory"))
+        fs::read_to_string(directory.join("cgroup.subtree_control"))
+            .is_ok_and(|enabled| enabled.contains("memory"))
     });
-    Ok((parent.context("no cgroup above this process has memory in its cgroup.subtree_control")?.to_owned(), V2))
+    Ok((
+        parent
+            .context("no cgroup above this process has memory in its cgroup.subtree_control")?
+            .to_owned(),
+        V2,
+    ))
 }
 
 impl Cgroup {
@@ -70,7 +86,10 @@ impl Cgroup {
     /// A command that is in the cgroup before its first allocation.
     pub(super) fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("sh");
-        command.args(["-c", r#"echo $$ >"$0/cgroup.procs" && exec "$@""#]).arg(&self.directory).arg(program);
+        command
+            .args(["-c", r#"echo $$ >"$0/cgroup.procs" && exec "$@""#])
+            .arg(&self.directory)
+            .arg(program);
         command
     }
 
@@ -89,7 +108,8 @@ impl Cgroup {
 
     fn counter(&self, file: &str, row: &str) -> Result<u64> {
         let text = fs::read_to_string(self.directory.join(file))?;
-        let value = text.lines().find_map(|line| line.strip_prefix(row)?.strip_prefix(' ')?.parse().ok());
+        let value =
+            text.lines().find_map(|line| line.strip_prefix(row)?.strip_prefix(' ')?.parse().ok());
         value.with_context(|| format!("{file} has no row {row}"))
     }
 }

@@ -90,10 +90,16 @@ impl<'a> Clients<'a> {
     }
 
     /// Sends a call until its outcome is final.
-    pub(super) async fn retry(&self, client: usize, master: usize, call: &Call) -> Result<Response> {
+    pub(super) async fn retry(
+        &self,
+        client: usize,
+        master: usize,
+        call: &Call,
+    ) -> Result<Response> {
         until(&format!("{} gets through", call.verb), async || {
             let response = self.send(client, master, call).await?;
-            Ok((!matches!(response.outcome, Outcome::Throttled | Outcome::Unavailable)).then_some(response))
+            Ok((!matches!(response.outcome, Outcome::Throttled | Outcome::Unavailable))
+                .then_some(response))
         })
         .await
     }
@@ -111,11 +117,14 @@ impl<'a> Clients<'a> {
     }
 
     pub(super) async fn create(&self, object: &Value) -> Result<()> {
-        self.require(&Call::rest("create", Method::POST, collection_of(object), object.to_string())).await.map(drop)
+        self.require(&Call::rest("create", Method::POST, collection_of(object), object.to_string()))
+            .await
+            .map(drop)
     }
 
     pub(super) async fn create_namespace(&self, name: &str) -> Result<()> {
-        self.create(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})).await
+        self.create(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}))
+            .await
     }
 
     pub(super) async fn read(&self, path: &str) -> Result<Value> {
@@ -124,7 +133,10 @@ impl<'a> Clients<'a> {
 
     pub(super) fn describe_in_flight(&self) -> String {
         let in_flight = self.in_flight.borrow();
-        let calls = in_flight.iter().filter(|(_, count)| **count > 0).map(|(name, count)| format!("{count} × {name}"));
+        let calls = in_flight
+            .iter()
+            .filter(|(_, count)| **count > 0)
+            .map(|(name, count)| format!("{count} × {name}"));
         calls.reduce(|all, next| format!("{all}, {next}")).unwrap_or_else(|| "no call".to_owned())
     }
 
@@ -146,12 +158,19 @@ impl<'a> Clients<'a> {
     }
 
     /// The connection on which a numbered client sends a call.
-    pub(super) async fn connect(&self, client: usize, master: usize, call: &Call) -> Result<Client> {
+    pub(super) async fn connect(
+        &self,
+        client: usize,
+        master: usize,
+        call: &Call,
+    ) -> Result<Client> {
         let cluster = &self.masters.cluster;
         let address = if call.is_for_etcd() { cluster.etcd(master) } else { cluster.api(master) };
         let user = if call.is_for_tenants() { client % self.users.len() } else { ADMIN };
         let key = ConnectionKey { client, user, address };
-        if let Some(open) = self.connections.borrow().get(&key).filter(|connection| !connection.is_closed()) {
+        if let Some(open) =
+            self.connections.borrow().get(&key).filter(|connection| !connection.is_closed())
+        {
             return Ok(open.clone());
         }
         let connection = Client::connect(address, &self.users[user]).await?;

@@ -11,9 +11,15 @@ use super::wait::until;
 use super::{bystanders, heartbeats};
 use crate::seeds;
 
-pub(super) async fn create(options: &Options, masters: &Masters, clients: &Clients<'_>) -> Result<()> {
+pub(super) async fn create(
+    options: &Options,
+    masters: &Masters,
+    clients: &Clients<'_>,
+) -> Result<()> {
     until("the budget follows the memory limit", async || {
-        Ok((1..options.memory_mib << 20).contains(&masters.gauge(STORE_BUDGET).await?).then_some(()))
+        Ok((1..options.memory_mib << 20)
+            .contains(&masters.gauge(STORE_BUDGET).await?)
+            .then_some(()))
     })
     .await?;
 

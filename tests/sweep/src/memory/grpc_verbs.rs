@@ -30,7 +30,9 @@ const LEASE_SECONDS: u32 = 86_400;
 static METHODS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {
     let mut methods = Vec::new();
     for descriptors in [api_proto::v1::DESCRIPTORS, api_proto::etcd::DESCRIPTORS] {
-        for service in DescriptorPool::decode(descriptors).expect("the build's descriptors").services() {
+        for service in
+            DescriptorPool::decode(descriptors).expect("the build's descriptors").services()
+        {
             methods.extend(service.methods());
         }
     }
@@ -44,7 +46,9 @@ pub(super) fn all(target: &Target<'_>) -> Result<Vec<Call>> {
             let mut call = from_json(method.full_name(), request)?;
             call.verb = format!("{} {variant}", call.verb).trim_end().to_owned();
             // A lock and a campaign wait for the holder without a limit.
-            if method.is_client_streaming() || matches!(method.name(), "Watch" | "Observe" | "Lock" | "Campaign") {
+            if method.is_client_streaming()
+                || matches!(method.name(), "Watch" | "Observe" | "Lock" | "Campaign")
+            {
                 call.reading = Reading::Watching;
             }
             calls.push(call);
@@ -54,11 +58,21 @@ pub(super) fn all(target: &Target<'_>) -> Result<Vec<Call>> {
     for (method, path) in [("Range", "kv/range"), ("Put", "kv/put"), ("Txn", "kv/txn")] {
         for (variant, request) in requests(&format!("etcdserverpb.KV.{method}"), target) {
             let verb = format!("{path} {variant}");
-            calls.push(Call::rest(verb.trim_end(), Method::POST, format!("{GATEWAY}{path}"), request.to_string()));
+            calls.push(Call::rest(
+                verb.trim_end(),
+                Method::POST,
+                format!("{GATEWAY}{path}"),
+                request.to_string(),
+            ));
         }
     }
     for (_, request) in requests("etcdserverpb.Watch.Watch", target) {
-        let call = Call::rest("gateway watch", Method::POST, format!("{GATEWAY}watch"), request.to_string());
+        let call = Call::rest(
+            "gateway watch",
+            Method::POST,
+            format!("{GATEWAY}watch"),
+            request.to_string(),
+        );
         calls.push(Call { reading: Reading::Watching, ..call });
     }
     calls.push(EMPTY_OPERATIONS.clone());
@@ -94,9 +108,15 @@ fn requests(method: &str, target: &Target<'_>) -> Vec<(&'static str, Value)> {
             ("of a page", json!({"target": collection(), "limit": 500})),
             (OLD, json!({"target": collection(), "at": old_revision.to_string()})),
         ],
-        "v1.Objects.Watch" => one(json!({"target": collection(), "resource_version": old_revision.to_string()})),
-        "v1.Objects.Create" => one(json!({"target": collection(), "json": base64(objects.json(spare_number))})),
-        "v1.Objects.Update" => one(json!({"target": object(number), "json": base64(&target.stored)})),
+        "v1.Objects.Watch" => {
+            one(json!({"target": collection(), "resource_version": old_revision.to_string()}))
+        }
+        "v1.Objects.Create" => {
+            one(json!({"target": collection(), "json": base64(objects.json(spare_number))}))
+        }
+        "v1.Objects.Update" => {
+            one(json!({"target": object(number), "json": base64(&target.stored)}))
+        }
         "v1.Objects.Patch" => one(json!({"target": object(number), "patch": base64(relabel('g'))})),
         "v1.Objects.Delete" => one(json!({"target": object(spare_number)})),
         "v1.Objects.DeleteCollection" => vec![(
@@ -105,19 +125,26 @@ fn requests(method: &str, target: &Target<'_>) -> Vec<(&'static str, Value)> {
         )],
         "v1.Objects.History" => one(json!({"objects": true})),
         "v1.Objects.PurgeHistory" => {
-            let group = text(&objects.seed.body, "apiVersion").split_once('/').unwrap_or_default().0;
+            let group =
+                text(&objects.seed.body, "apiVersion").split_once('/').unwrap_or_default().0;
             let name = objects.name(spare_number);
-            one(json!({"group": group, "resource": objects.resource(), "namespace": objects.namespace(), "name": name}))
+            one(
+                json!({"group": group, "resource": objects.resource(), "namespace": objects.namespace(), "name": name}),
+            )
         }
 
-        "v1.Store.Get" | "etcdserverpb.KV.DeleteRange" | "v3lockpb.Lock.Unlock" => one(json!({"key": key})),
+        "v1.Store.Get" | "etcdserverpb.KV.DeleteRange" | "v3lockpb.Lock.Unlock" => {
+            one(json!({"key": key}))
+        }
         "v1.Store.List" => {
             vec![
                 ("", json!({"keys": all_keys()})),
                 (OLD, json!({"keys": all_keys(), "freshness": {"exact": old_revision}})),
             ]
         }
-        "v1.Store.Watch" => one(json!({"keys": all_keys(), "after": old_revision, "with_previous": true})),
+        "v1.Store.Watch" => {
+            one(json!({"keys": all_keys(), "after": old_revision, "with_previous": true}))
+        }
         "v1.Store.Txn" => vec![
             ("that reads", json!({"then": [{"range": {"keys": all_keys()}}]})),
             (
@@ -128,35 +155,49 @@ fn requests(method: &str, target: &Target<'_>) -> Vec<(&'static str, Value)> {
         "v1.Store.GrantLease" => one(json!({"ttl_seconds": LEASE_SECONDS})),
         "v1.Store.RenewLease" | "v1.Store.GetLease" => one(json!({"id": LEASE_ID})),
         "v1.Maintenance.Backup" => {
-            vec![("with history", json!({"history": true})), ("for etcd", json!({"format": "ETCD"}))]
+            vec![
+                ("with history", json!({"history": true})),
+                ("for etcd", json!({"format": "ETCD"})),
+            ]
         }
         "v1.Maintenance.Compact" => one(json!({"revision": old_revision - 1})),
 
         "etcdserverpb.KV.Range" | "etcdserverpb.KV.RangeStream" => vec![
             ("", range(json!({}))),
             (OLD, range(json!({"revision": old_revision}))),
-            ("sorted", range(json!({"sort_order": "DESCEND", "sort_target": "MOD", "keys_only": true}))),
+            (
+                "sorted",
+                range(json!({"sort_order": "DESCEND", "sort_target": "MOD", "keys_only": true})),
+            ),
         ],
-        "etcdserverpb.KV.Put" => one(json!({"key": key, "value": base64(&target.stored), "prev_kv": true})),
+        "etcdserverpb.KV.Put" => {
+            one(json!({"key": key, "value": base64(&target.stored), "prev_kv": true}))
+        }
         "etcdserverpb.KV.Txn" => {
             let read = json!({"request_range": range(json!({}))});
             // Each level is within etcd's limit on operations.
             let get = json!({"request_range": {"key": base64(MEDIUM_KEY)}});
-            let nested = (0..3).fold(get, |inner, _| json!({"request_txn": {"success": vec![inner; 12]}}));
+            let nested =
+                (0..3).fold(get, |inner, _| json!({"request_txn": {"success": vec![inner; 12]}}));
             vec![
                 ("of nested reads", nested["request_txn"].clone()),
                 ("that reads twice", json!({"success": [read, read]})),
-                ("that writes and reads", json!({"success": [{"request_delete_range": {"key": key}}, read]})),
+                (
+                    "that writes and reads",
+                    json!({"success": [{"request_delete_range": {"key": key}}, read]}),
+                ),
             ]
         }
         "etcdserverpb.KV.Compact" => one(json!({"revision": old_revision})),
-        "etcdserverpb.Watch.Watch" => {
-            one(json!({"create_request": range(json!({"start_revision": old_revision + 1, "prev_kv": true}))}))
-        }
+        "etcdserverpb.Watch.Watch" => one(
+            json!({"create_request": range(json!({"start_revision": old_revision + 1, "prev_kv": true}))}),
+        ),
         "etcdserverpb.Lease.LeaseGrant" => one(json!({"TTL": LEASE_SECONDS})),
         "etcdserverpb.Lease.LeaseKeepAlive" => one(json!({"ID": LEASE_ID})),
         "etcdserverpb.Lease.LeaseTimeToLive" => one(json!({"ID": LEASE_ID, "keys": true})),
-        "v3lockpb.Lock.Lock" | "v3electionpb.Election.Campaign" => one(json!({"name": key, "lease": LEASE_ID})),
+        "v3lockpb.Lock.Lock" | "v3electionpb.Election.Campaign" => {
+            one(json!({"name": key, "lease": LEASE_ID}))
+        }
         // Every key is a candidate in this election.
         "v3electionpb.Election.Leader" | "v3electionpb.Election.Observe" => {
             one(json!({"name": base64(KEY_PREFIX.trim_end_matches('/'))}))
@@ -174,22 +215,34 @@ pub(super) fn put_medium_key() -> Call {
 }
 
 pub(super) fn read_keys() -> Result<Call> {
-    from_json("etcdserverpb.KV.Range", json!({"key": base64(KEY_PREFIX), "range_end": base64(KEY_PREFIX_END)}))
+    from_json(
+        "etcdserverpb.KV.Range",
+        json!({"key": base64(KEY_PREFIX), "range_end": base64(KEY_PREFIX_END)}),
+    )
 }
 
 pub(super) fn revoke_lease() -> Result<Call> {
     from_json("etcdserverpb.Lease.LeaseRevoke", json!({"ID": LEASE_ID}))
 }
 
-pub(super) fn put_keys(keys: impl IntoIterator<Item = String>, value_bytes: usize, lease: i64) -> Call {
+pub(super) fn put_keys(
+    keys: impl IntoIterator<Item = String>,
+    value_bytes: usize,
+    lease: i64,
+) -> Call {
     let put = |key: String| PutRequest {
         key: key.into(),
         value: vec![b'v'; value_bytes].into(),
         lease,
         ..Default::default()
     };
-    let success = keys.into_iter().map(|key| RequestOp { request: Some(request_op::Request::RequestPut(put(key))) });
-    from_message("etcdserverpb.KV.Txn", &TxnRequest { success: success.collect(), ..Default::default() })
+    let success = keys
+        .into_iter()
+        .map(|key| RequestOp { request: Some(request_op::Request::RequestPut(put(key))) });
+    from_message(
+        "etcdserverpb.KV.Txn",
+        &TxnRequest { success: success.collect(), ..Default::default() },
+    )
 }
 
 /// The ways to delete all keys at once. The first has the shortest response.
@@ -206,7 +259,10 @@ pub(super) fn delete_keys() -> Result<[Call; 3]> {
 }
 
 pub(super) fn delete_collection(objects: &Objects<'_>) -> Result<Call> {
-    from_json("trireme.v1.Objects.DeleteCollection", json!({"target": reference(objects, ""), "label_selector": LABEL}))
+    from_json(
+        "trireme.v1.Objects.DeleteCollection",
+        json!({"target": reference(objects, ""), "label_selector": LABEL}),
+    )
 }
 
 fn reference(objects: &Objects<'_>, name: &str) -> Value {
@@ -219,10 +275,12 @@ fn base64(bytes: impl AsRef<[u8]>) -> Value {
 }
 
 fn from_json(method: &str, request: Value) -> Result<Call> {
-    let descriptor =
-        METHODS.iter().find(|known| known.full_name() == method).with_context(|| format!("no method {method}"))?;
-    let message =
-        DynamicMessage::deserialize(descriptor.input(), request).with_context(|| format!("a request of {method}"))?;
+    let descriptor = METHODS
+        .iter()
+        .find(|known| known.full_name() == method)
+        .with_context(|| format!("no method {method}"))?;
+    let message = DynamicMessage::deserialize(descriptor.input(), request)
+        .with_context(|| format!("a request of {method}"))?;
     Ok(from_message(method, &message))
 }
 

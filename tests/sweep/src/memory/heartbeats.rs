@@ -28,19 +28,31 @@ pub(super) fn lease() -> Value {
 
 /// Sends heartbeats to every voter until one is refused.
 pub(super) async fn send(masters: &Masters) -> Result<()> {
-    let credentials = masters.issue_credentials(&format!("system:node:{NODE}"), "system:nodes").await?;
+    let credentials =
+        masters.issue_credentials(&format!("system:node:{NODE}"), "system:nodes").await?;
     let send_to = async |master| {
         loop {
             tokio::time::sleep(INTERVAL).await;
-            let Ok(client) = Client::connect(masters.cluster.api(master), &credentials).await else { continue };
+            let Ok(client) = Client::connect(masters.cluster.api(master), &credentials).await
+            else {
+                continue;
+            };
             for call in calls() {
                 let response = match call.send(client.clone()).await {
                     // The round may kill or pause this master during a response.
                     Err(error) if error.is::<Incomplete>() => continue,
                     result => result.context("a node's heartbeat")?,
                 };
-                let is_refused = matches!(response.outcome, Outcome::Full | Outcome::Throttled | Outcome::Rejected);
-                ensure!(!is_refused, "m{} refused a node's heartbeat: {:.300}", master + 1, response.text());
+                let is_refused = matches!(
+                    response.outcome,
+                    Outcome::Full | Outcome::Throttled | Outcome::Rejected
+                );
+                ensure!(
+                    !is_refused,
+                    "m{} refused a node's heartbeat: {:.300}",
+                    master + 1,
+                    response.text()
+                );
             }
         }
     };
@@ -54,7 +66,12 @@ fn calls() -> [Call; 2] {
     let lease = format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{NODE}");
     [
         Call::rest("renew", Method::PATCH, lease, renewal.to_string()),
-        Call::rest("report", Method::PATCH, format!("/api/v1/nodes/{NODE}/status"), status.to_string()),
+        Call::rest(
+            "report",
+            Method::PATCH,
+            format!("/api/v1/nodes/{NODE}/status"),
+            status.to_string(),
+        ),
     ]
 }
 
@@ -66,7 +83,8 @@ pub(super) async fn wait_until_nodes_are_ready(clients: &Clients<'_>) -> Result<
     };
     until("all nodes are Ready", async || {
         let nodes = clients.read(&format!("/api/v1/nodes?labelSelector=!{LABEL}")).await?;
-        Ok((items(&nodes, "items").iter().filter(is_ready).count() == SIMULATED_NODES + 1).then_some(()))
+        Ok((items(&nodes, "items").iter().filter(is_ready).count() == SIMULATED_NODES + 1)
+            .then_some(()))
     })
     .await
 }

@@ -42,12 +42,20 @@ pub(super) struct Masters {
 
 impl Masters {
     /// `configure` gets the cluster's directory, for the files that its settings name.
-    pub(super) async fn found(options: &Options, configure: impl FnOnce(&Path) -> Result<Variables>) -> Result<Self> {
+    pub(super) async fn found(
+        options: &Options,
+        configure: impl FnOnce(&Path) -> Result<Variables>,
+    ) -> Result<Self> {
         let mut members = Vec::new();
         for number in 1..=VOTERS + 1 {
             let name = format!("m{number}");
             let cgroup = Cgroup::create(&name, options.memory_mib << 20)?;
-            members.push(Master { name, cgroup, should_run: Cell::new(false), peak_bytes: Cell::new(0) });
+            members.push(Master {
+                name,
+                cgroup,
+                should_run: Cell::new(false),
+                peak_bytes: Cell::new(0),
+            });
         }
         let binary = options.binary.clone().unwrap_or_else(tests_e2e::cluster::binary);
         let cluster = Cluster::started_by(&binary, VOTERS, SIMULATED_NODES, &[])?;
@@ -60,7 +68,8 @@ impl Masters {
         }
         if *options.choose("continuous backup", &[false, true]) {
             println!("  with a continuous backup");
-            variables.push(("TRIREME_BACKUP_TO", cluster.dir().join("backups").display().to_string()));
+            variables
+                .push(("TRIREME_BACKUP_TO", cluster.dir().join("backups").display().to_string()));
         }
 
         // The launcher has started them outside of their cgroups.
@@ -77,7 +86,10 @@ impl Masters {
         let master = &self.members[index];
         master.should_run.set(false);
         self.cluster.kill(&master.name)?;
-        until("a killed master exits", async || Ok(master.cgroup.processes().is_empty().then_some(()))).await
+        until("a killed master exits", async || {
+            Ok(master.cgroup.processes().is_empty().then_some(()))
+        })
+        .await
     }
 
     pub(super) async fn start(&self, index: usize) -> Result<()> {
@@ -99,7 +111,11 @@ impl Masters {
         let former_pid = self.cluster.pid(&master.name).ok();
         until("a master starts", async || {
             let mut command = master.cgroup.command(&self.binary);
-            command.args(["local", "--dir"]).arg(self.cluster.dir()).args(arguments).envs(self.variables.clone());
+            command
+                .args(["local", "--dir"])
+                .arg(self.cluster.dir())
+                .args(arguments)
+                .envs(self.variables.clone());
             succeeds(&mut command).await?;
             Ok((self.cluster.pid(&master.name).ok() != former_pid).then_some(()))
         })
@@ -110,8 +126,13 @@ impl Masters {
 
     /// Waits until a master serves a linearizable read.
     pub(super) async fn wait_until_current(&self, index: usize) -> Result<()> {
-        let read = async || self.cluster.client(index).await?.get("/api/v1/namespaces/default").await?.ok();
-        until(&format!("{} has caught up", self.members[index].name), async || Ok(read().await.ok())).await
+        let read = async || {
+            self.cluster.client(index).await?.get("/api/v1/namespaces/default").await?.ok()
+        };
+        until(&format!("{} has caught up", self.members[index].name), async || {
+            Ok(read().await.ok())
+        })
+        .await
     }
 
     pub(super) async fn leader(&self) -> Result<usize> {
@@ -130,7 +151,13 @@ impl Masters {
 
     pub(super) async fn save_backup(&self, index: usize) -> Result<()> {
         let mut command = Command::new(std::path::absolute(&self.binary)?);
-        command.current_dir(self.cluster.dir()).args(["snapshot", "save", "saved", "--ca=ca.crt", "--identity=admin"]);
+        command.current_dir(self.cluster.dir()).args([
+            "snapshot",
+            "save",
+            "saved",
+            "--ca=ca.crt",
+            "--identity=admin",
+        ]);
         command.arg(format!("--master={}", self.cluster.api(index)));
         until("a backup is saved", async || Ok(succeeds(&mut command).await?.then_some(()))).await
     }
@@ -139,7 +166,11 @@ impl Masters {
         let directory = self.cluster.dir();
         let mut command = Command::new(&self.binary);
         command.args(["certs", "client", "--user", user, "--group", group]);
-        command.arg("--authority").arg(directory.join("pki")).arg("--out").arg(directory.join("users"));
+        command
+            .arg("--authority")
+            .arg(directory.join("pki"))
+            .arg("--out")
+            .arg(directory.join("users"));
         ensure!(succeeds(&mut command).await?, "no certificate was issued for {user}");
         let file = |extension| directory.join(format!("users/{user}.{extension}"));
         Credentials::read(&directory.join("ca.crt"), &file("crt"), &file("key"))
@@ -175,7 +206,9 @@ impl Masters {
 
     /// Each master's peak of anonymous memory since the last call.
     pub(super) fn take_peaks_mib(&self) -> Vec<u64> {
-        let peak = |master: &Master| master.peak_bytes.take().max(master.cgroup.anonymous_bytes().unwrap_or(0));
+        let peak = |master: &Master| {
+            master.peak_bytes.take().max(master.cgroup.anonymous_bytes().unwrap_or(0))
+        };
         self.members.iter().map(|master| peak(master) >> 20).collect()
     }
 }

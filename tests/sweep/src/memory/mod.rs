@@ -40,7 +40,10 @@ const ISOLATED: &str = "TRIREME_SWEEP_ISOLATED";
 /// # Errors
 /// When a round fails, or the machine cannot run one.
 pub fn run(options: &Options) -> Result<()> {
-    ensure!(rustix::process::geteuid().is_root(), "only root can create the cgroups and the network namespace");
+    ensure!(
+        rustix::process::geteuid().is_root(),
+        "only root can create the cgroups and the network namespace"
+    );
     if std::env::var_os(ISOLATED).is_none() {
         return isolate();
     }
@@ -92,7 +95,10 @@ async fn search(options: &Options) -> Result<()> {
             break;
         }
     }
-    ensure!(failed.is_empty(), "seeds {failed:?} failed; repeat one with --seed and the same other options");
+    ensure!(
+        failed.is_empty(),
+        "seeds {failed:?} failed; repeat one with --seed and the same other options"
+    );
     println!("memory: no findings");
     Ok(())
 }

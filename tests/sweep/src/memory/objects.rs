@@ -55,7 +55,11 @@ pub(super) struct Target<'a> {
 impl Target<'_> {
     /// The field selector for the dry run of deleting the collection.
     pub(super) fn deletion_selector(&self) -> String {
-        if self.is_thorough { String::new() } else { format!("metadata.name={}", self.objects.name(self.number)) }
+        if self.is_thorough {
+            String::new()
+        } else {
+            format!("metadata.name={}", self.objects.name(self.number))
+        }
     }
 }
 
@@ -67,7 +71,8 @@ fn is_stored(seed: &Seed) -> bool {
 /// Keys and custom objects have code of their own, so each gets one round in six.
 pub(super) fn choose_kind<'a>(options: &'a Options, seeds: &'a [Seed]) -> &'a str {
     let any_kind = |is_built_in: bool| {
-        let seeds = seeds.iter().filter(|seed| is_stored(seed) && seed.definition.is_null() == is_built_in);
+        let seeds =
+            seeds.iter().filter(|seed| is_stored(seed) && seed.definition.is_null() == is_built_in);
         let kinds: BTreeSet<&str> = seeds.map(|seed| text(&seed.body, "kind")).collect();
         *options.choose("kind", &Vec::from_iter(kinds))
     };
@@ -86,7 +91,8 @@ impl<'a> Objects<'a> {
         kind: &str,
         clients: &Clients<'_>,
     ) -> Result<Self> {
-        let seeds: Vec<&Seed> = seeds.iter().filter(|seed| is_stored(seed) && seed.body["kind"] == kind).collect();
+        let seeds: Vec<&Seed> =
+            seeds.iter().filter(|seed| is_stored(seed) && seed.body["kind"] == kind).collect();
         ensure!(!seeds.is_empty(), "seeds.jsonl has no stored kind {kind}");
         for seed in seeds.iter().filter(|seed| !seed.definition.is_null()) {
             define(seed, clients).await?;
@@ -101,7 +107,8 @@ impl<'a> Objects<'a> {
                 Shape::Grown | Shape::Padded => Some(Self::padded(options, seed)),
             };
             let Some(candidate) = candidate else { continue };
-            let dry_run = Call { path: format!("{}?dryRun=All", seed.collection), ..candidate.create(0) };
+            let dry_run =
+                Call { path: format!("{}?dryRun=All", seed.collection), ..candidate.create(0) };
             let response = clients.retry(ADMIN, 0, &dry_run).await?;
             if response.outcome == Outcome::Served {
                 return Ok(candidate);
@@ -122,11 +129,17 @@ impl<'a> Objects<'a> {
         // A create drops the status. Finalizers would keep the copies, and missing owners would delete them.
         let places = seed.places.iter().filter(|place| {
             let path = place.pattern();
-            let is_free = place.top() != "metadata" || path.ends_with("/labels") || path.ends_with("/annotations");
-            is_free && !place.is_in_status() && !path.ends_with("/finalizers") && path.contains(&options.field)
+            let is_free = place.top() != "metadata"
+                || path.ends_with("/labels")
+                || path.ends_with("/annotations");
+            is_free
+                && !place.is_in_status()
+                && !path.ends_with("/finalizers")
+                && path.contains(&options.field)
         });
-        let lists: Vec<_> =
-            places.filter_map(|place| Some((place, growth::model(place, place.get(&seed.body))?))).collect();
+        let lists: Vec<_> = places
+            .filter_map(|place| Some((place, growth::model(place, place.get(&seed.body))?)))
+            .collect();
         if lists.is_empty() {
             return None;
         }
@@ -137,7 +150,8 @@ impl<'a> Objects<'a> {
     }
 
     fn new(seed: &'a Seed, mut object: Value, shape: &str) -> Self {
-        let name_prefix = if object["kind"] == "IPAddress" { "" } else { text(&seed.body["metadata"], "name") };
+        let name_prefix =
+            if object["kind"] == "IPAddress" { "" } else { text(&seed.body["metadata"], "name") };
         object["metadata"]["name"] = format!("{name_prefix}{PLACEHOLDER}").into();
         object["metadata"]["labels"][LABEL] = "a".into();
         object["metadata"]["finalizers"] = json!([]);
@@ -152,7 +166,8 @@ impl<'a> Objects<'a> {
 
     fn suffix(&self, number: usize) -> String {
         if self.seed.body["kind"] == "IPAddress" {
-            return Ipv4Addr::from_bits(Ipv4Addr::new(10, 128, 0, 0).to_bits() + number as u32).to_string();
+            return Ipv4Addr::from_bits(Ipv4Addr::new(10, 128, 0, 0).to_bits() + number as u32)
+                .to_string();
         }
         format!("-{number}")
     }
@@ -181,7 +196,11 @@ impl<'a> Objects<'a> {
 
     /// Empty for a cluster-scoped kind.
     pub(super) fn namespace(&self) -> &str {
-        self.seed.collection.split_once("/namespaces/").and_then(|(_, rest)| rest.split('/').next()).unwrap_or_default()
+        self.seed
+            .collection
+            .split_once("/namespaces/")
+            .and_then(|(_, rest)| rest.split('/').next())
+            .unwrap_or_default()
     }
 
     pub(super) fn create(&self, number: usize) -> Call {
@@ -208,8 +227,9 @@ async fn define(seed: &Seed, clients: &Clients<'_>) -> Result<()> {
 
     let list = Call::get("list", &seed.collection);
     for master in 0..super::masters::VOTERS {
-        let is_served =
-            async || Ok((clients.send(ADMIN, master, &list).await?.outcome == Outcome::Served).then_some(()));
+        let is_served = async || {
+            Ok((clients.send(ADMIN, master, &list).await?.outcome == Outcome::Served).then_some(()))
+        };
         until("the custom kind is served", is_served).await?;
     }
     Ok(())

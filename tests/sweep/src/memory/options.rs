@@ -150,7 +150,8 @@ impl Options {
 
     /// A number below `bound`. It depends only on the seed and `purpose`, so pinning one choice leaves the others.
     pub(super) fn draw(&self, purpose: &str, bound: usize) -> usize {
-        (xxhash_rust::xxh3::xxh3_64_with_seed(purpose.as_bytes(), self.seed) % bound as u64) as usize
+        (xxhash_rust::xxh3::xxh3_64_with_seed(purpose.as_bytes(), self.seed) % bound as u64)
+            as usize
     }
 
     pub(super) fn choose<'a, T>(&self, purpose: &str, alternatives: &'a [T]) -> &'a T {
@@ -159,7 +160,9 @@ impl Options {
 
     pub(super) fn shape(&self) -> Shape {
         // Grown objects differ most from each other.
-        self.shape.unwrap_or(*self.choose("shape", &[Shape::Plain, Shape::Padded, Shape::Grown, Shape::Grown]))
+        self.shape.unwrap_or(
+            *self.choose("shape", &[Shape::Plain, Shape::Padded, Shape::Grown, Shape::Grown]),
+        )
     }
 
     pub(super) fn added_bytes(&self) -> usize {

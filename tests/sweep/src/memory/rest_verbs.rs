@@ -33,7 +33,8 @@ pub(super) fn all(target: &Target<'_>, discovery: &Value, seeds: &[Seed]) -> Res
         Call::get("metrics", "/metrics"),
     ];
     for row in items(discovery, "resources") {
-        let (resource, subresource) = text(row, "name").split_once('/').unwrap_or((text(row, "name"), ""));
+        let (resource, subresource) =
+            text(row, "name").split_once('/').unwrap_or((text(row, "name"), ""));
         if resource != objects.resource() || RELAYED.contains(&subresource) {
             continue;
         }
@@ -72,18 +73,37 @@ fn of_resource(target: &Target<'_>, verb: &str) -> Result<Vec<Call>> {
         "create" => vec![objects.create(target.spare_number)],
         "update" => vec![Call::rest(verb, Method::PUT, &path, target.stored.clone())],
         "patch" => {
-            let operations = json!([{"op": "add", "path": format!("/metadata/labels/{LABEL}"), "value": "e"}]);
+            let operations =
+                json!([{"op": "add", "path": format!("/metadata/labels/{LABEL}"), "value": "e"}]);
             vec![
                 Call::rest("merge patch", Method::PATCH, &path, relabel('c')),
-                patch("strategic patch", "application/strategic-merge-patch+json", "", relabel('d')),
+                patch(
+                    "strategic patch",
+                    "application/strategic-merge-patch+json",
+                    "",
+                    relabel('d'),
+                ),
                 patch("JSON patch", "application/json-patch+json", "", operations.to_string()),
-                patch("apply", "application/apply-patch+yaml", "?fieldManager=sweep&force=true", objects.json(number)),
+                patch(
+                    "apply",
+                    "application/apply-patch+yaml",
+                    "?fieldManager=sweep&force=true",
+                    objects.json(number),
+                ),
             ]
         }
         "delete" => vec![Call::rest(verb, Method::DELETE, objects.path(target.spare_number), "")],
         "deletecollection" => {
-            let query = format!("dryRun=All&labelSelector={LABEL}&fieldSelector={}", target.deletion_selector());
-            vec![Call::rest("deletecollection as a dry run", Method::DELETE, format!("{collection}?{query}"), "")]
+            let query = format!(
+                "dryRun=All&labelSelector={LABEL}&fieldSelector={}",
+                target.deletion_selector()
+            );
+            vec![Call::rest(
+                "deletecollection as a dry run",
+                Method::DELETE,
+                format!("{collection}?{query}"),
+                "",
+            )]
         }
         _ => bail!("rest_verbs.rs lacks the verb {verb}"),
     })
@@ -96,23 +116,36 @@ fn lists(target: &Target<'_>) -> Vec<Call> {
         list("list", ""),
         list("list a page", "limit=500"),
         list("list by label", &format!("labelSelector={LABEL}%3Dabsent")),
-        list("list at an old revision", &format!("resourceVersionMatch=Exact&resourceVersion={}", target.old_revision)),
+        list(
+            "list at an old revision",
+            &format!("resourceVersionMatch=Exact&resourceVersion={}", target.old_revision),
+        ),
     ];
-    calls.extend(ENCODINGS.map(|(name, accept)| Call { accept, ..list(&format!("list as {name}"), "") }));
+    calls.extend(
+        ENCODINGS.map(|(name, accept)| Call { accept, ..list(&format!("list as {name}"), "") }),
+    );
     if !seed.definition.is_null() {
         let path = |version| seed.collection.replace("/v1/", &format!("/{version}/"));
         for version in CONVERTED_VERSIONS {
             calls.push(Call::get(&format!("list in {version}"), path(version)));
-            let by_watch = Call::get(&format!("initial events in {version}"), path(version) + "?watch=1");
+            let by_watch =
+                Call::get(&format!("initial events in {version}"), path(version) + "?watch=1");
             calls.push(Call { reading: Reading::Watching, ..by_watch });
         }
     }
     calls
 }
 
-fn of_subresource(target: &Target<'_>, verb: &str, subresource: &str, seeds: &[Seed]) -> Result<Call> {
+fn of_subresource(
+    target: &Target<'_>,
+    verb: &str,
+    subresource: &str,
+    seeds: &[Seed],
+) -> Result<Call> {
     let suffix = format!("/{subresource}");
-    let seed = seeds.iter().find(|seed| seed.call.as_ref().is_some_and(|(_, path)| path.ends_with(&suffix)));
+    let seed = seeds
+        .iter()
+        .find(|seed| seed.call.as_ref().is_some_and(|(_, path)| path.ends_with(&suffix)));
     // An eviction deletes its pod.
     let number = if verb == "create" { target.spare_number } else { target.number };
     let body = match seed {
@@ -130,5 +163,10 @@ fn of_subresource(target: &Target<'_>, verb: &str, subresource: &str, seeds: &[S
         "patch" => (Method::PATCH, relabel('f')),
         _ => bail!("rest_verbs.rs lacks the verb {verb} of {subresource}"),
     };
-    Ok(Call::rest(&format!("{verb} {subresource}"), method, target.objects.path(number) + &suffix, body))
+    Ok(Call::rest(
+        &format!("{verb} {subresource}"),
+        method,
+        target.objects.path(number) + &suffix,
+        body,
+    ))
 }

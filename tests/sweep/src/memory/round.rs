@@ -84,10 +84,9 @@ pub(super) async fn run(options: &Options, seeds: &[Seed]) -> Result<()> {
             println!("    FINDING: {finding}");
             finding_count += 1;
         }
-        masters
-            .sample()
-            .and(result)
-            .with_context(|| format!("{phase:?}, with {} in flight", clients.describe_in_flight()))?;
+        masters.sample().and(result).with_context(|| {
+            format!("{phase:?}, with {} in flight", clients.describe_in_flight())
+        })?;
     }
     ensure!(finding_count == 0, "{finding_count} findings");
     Ok(())
@@ -110,8 +109,13 @@ impl<'a> Round<'a> {
         let is_of_keys = kind == KEYS;
         let objects = if is_of_keys {
             println!("  keys of shape {:?}", options.shape());
-            Objects::choose(&Options { shape: Some(Shape::Plain), ..options.clone() }, seeds, "ConfigMap", clients)
-                .await?
+            Objects::choose(
+                &Options { shape: Some(Shape::Plain), ..options.clone() },
+                seeds,
+                "ConfigMap",
+                clients,
+            )
+            .await?
         } else {
             Objects::choose(options, seeds, kind, clients).await?
         };
@@ -136,7 +140,9 @@ impl<'a> Round<'a> {
     async fn run_phase(&mut self, phase: Phase, bystanders: &mut Bystanders) -> Result<()> {
         if !phase.stops_masters() {
             for master in 0..VOTERS {
-                bystanders.add(self.clients, master, &[Outcome::Full, Outcome::Unavailable]).await?;
+                bystanders
+                    .add(self.clients, master, &[Outcome::Full, Outcome::Unavailable])
+                    .await?;
             }
         }
 
@@ -151,7 +157,9 @@ impl<'a> Round<'a> {
                 self.under_load(phase, (leader + 1) % VOTERS, self.masters.start(leader)).await?;
                 self.masters.restart_voters().await?;
             }
-            Phase::Join => self.under_load(phase, self.masters.leader().await?, self.masters.join()).await?,
+            Phase::Join => {
+                self.under_load(phase, self.masters.leader().await?, self.masters.join()).await?
+            }
             Phase::Backup => {
                 let master = self.options.draw("backup", VOTERS);
                 self.under_load(phase, master, self.masters.save_backup(master)).await?;
@@ -176,29 +184,40 @@ impl<'a> Round<'a> {
     /// Keys take the room that objects leave, since a kind may have a limit of its own.
     async fn fill(&mut self) -> Result<()> {
         let wanted = if self.is_of_keys { 2 * self.options.clients } else { usize::MAX };
-        let (count, refusal) = self.write_until_refused(wanted, |number| self.objects.create(number)).await?;
+        let (count, refusal) =
+            self.write_until_refused(wanted, |number| self.objects.create(number)).await?;
         self.object_count = count;
         if let Some(refusal) = refusal.filter(|refusal| refusal.outcome != Outcome::Full) {
             println!("    refused before the budget: {:.300}", refusal.text());
         }
 
-        let (count, refusal) = self.write_until_refused(usize::MAX, |batch| self.put_keys(batch)).await?;
+        let (count, refusal) =
+            self.write_until_refused(usize::MAX, |batch| self.put_keys(batch)).await?;
         self.key_batch_count = count;
         let refusal = refusal.context("keys are never refused")?;
-        ensure!(refusal.outcome == Outcome::Full, "keys are refused before the budget: {}", refusal.text());
+        ensure!(
+            refusal.outcome == Outcome::Full,
+            "keys are refused before the budget: {}",
+            refusal.text()
+        );
 
         let list = self.clients.read("/api/v1/namespaces?limit=1").await?;
         self.old_revision = text(&list["metadata"], "resourceVersion").parse()?;
         let size_mib = self.masters.gauge(STORE_SIZE).await? >> 20;
-        println!("    full at {size_mib} MiB, after {} creates and {count} batches of keys", self.object_count);
+        println!(
+            "    full at {size_mib} MiB, after {} creates and {count} batches of keys",
+            self.object_count
+        );
         Ok(())
     }
 
     fn put_keys(&self, batch: usize) -> Call {
         const SHORT_BYTES: usize = 20;
         let shape = if self.is_of_keys { self.options.shape() } else { Shape::Padded };
-        let padding = "k".repeat(if shape == Shape::Grown { self.options.added_bytes() } else { 0 });
-        let value_bytes = if shape == Shape::Padded { self.options.added_bytes().max(1) } else { SHORT_BYTES };
+        let padding =
+            "k".repeat(if shape == Shape::Grown { self.options.added_bytes() } else { 0 });
+        let value_bytes =
+            if shape == Shape::Padded { self.options.added_bytes().max(1) } else { SHORT_BYTES };
         let count = (WRITE_BYTES / (padding.len() + value_bytes)).clamp(1, TXN_KEYS_MAX);
         let keys = (0..count).map(|index| format!("{KEY_PREFIX}{batch}/{index}{padding}"));
         grpc_verbs::put_keys(keys, value_bytes, *self.options.choose("lease", &[0, 0, LEASE_ID]))
@@ -213,7 +232,10 @@ impl<'a> Round<'a> {
         let next = Cell::new(0);
         let write = async |client| {
             while next.get() < count {
-                let response = self.clients.retry(client, client % VOTERS, &call(next.replace(next.get() + 1))).await?;
+                let response = self
+                    .clients
+                    .retry(client, client % VOTERS, &call(next.replace(next.get() + 1)))
+                    .await?;
                 if matches!(response.outcome, Outcome::Full | Outcome::Rejected) {
                     return anyhow::Ok(Some(response));
                 }
@@ -225,7 +247,12 @@ impl<'a> Round<'a> {
     }
 
     /// Sends `count` numbered writes through one master, whatever their outcomes.
-    async fn write_all(&self, master: usize, count: usize, call: impl Fn(usize) -> Call) -> Result<()> {
+    async fn write_all(
+        &self,
+        master: usize,
+        count: usize,
+        call: impl Fn(usize) -> Call,
+    ) -> Result<()> {
         let write = async |client| {
             for number in (client..count).step_by(self.options.clients) {
                 self.clients.retry(client, master, &call(number)).await?;
@@ -237,19 +264,23 @@ impl<'a> Round<'a> {
 
     /// Gives objects and keys new versions.
     async fn rewrite(&self, master: usize, label: char) -> Result<()> {
-        let patch = |number| Call::rest("merge patch", Method::PATCH, self.objects.path(number), relabel(label));
+        let patch = |number| {
+            Call::rest("merge patch", Method::PATCH, self.objects.path(number), relabel(label))
+        };
         self.write_all(master, self.object_count.min(REWRITES_MAX), patch).await?;
-        self.write_all(master, self.key_batch_count.min(REWRITES_MAX), |batch| self.put_keys(batch)).await
+        self.write_all(master, self.key_batch_count.min(REWRITES_MAX), |batch| self.put_keys(batch))
+            .await
     }
 
     /// Each reader keeps another generation of the store in memory. Three of them and the store would exceed the limit.
     async fn rewrite_under_slow_readers(&self) -> Result<()> {
         let master = self.options.draw("master of slow readers", VOTERS);
-        let reads = [Call::get("list", &self.objects.seed.collection), grpc_verbs::read_keys()?].map(|call| Call {
-            verb: format!("{}, slowly", call.verb),
-            reading: Reading::Slow,
-            ..call
-        });
+        let reads = [Call::get("list", &self.objects.seed.collection), grpc_verbs::read_keys()?]
+            .map(|call| Call {
+                verb: format!("{}, slowly", call.verb),
+                reading: Reading::Slow,
+                ..call
+            });
         let mut readers = FuturesUnordered::new();
         for (client, label) in (self.options.clients..).zip(['h', 'i', 'j']) {
             readers.extend(reads.iter().map(|call| self.clients.send(client, master, call)));
@@ -271,7 +302,11 @@ impl<'a> Round<'a> {
         let follower = (leader + 1) % VOTERS;
         let name = format!("m{}", follower + 1);
         let is_paused = *self.options.choose("pause", &[false, true]);
-        println!("    m{} leads, and {name} is {}", leader + 1, if is_paused { "paused" } else { "down" });
+        println!(
+            "    m{} leads, and {name} is {}",
+            leader + 1,
+            if is_paused { "paused" } else { "down" }
+        );
         if is_paused {
             self.masters.cluster.signal(&name, Signal::STOP)?;
         } else {
@@ -294,7 +329,10 @@ impl<'a> Round<'a> {
     async fn calls(&self, master: usize) -> Result<Vec<Vec<Call>>> {
         let mut of_clients = Vec::new();
         for number in 0..self.options.clients {
-            let stored = self.clients.retry(ADMIN, master, &Call::get("get", self.objects.path(number))).await?;
+            let stored = self
+                .clients
+                .retry(ADMIN, master, &Call::get("get", self.objects.path(number)))
+                .await?;
             let target = Target {
                 objects: &self.objects,
                 number,
@@ -304,12 +342,18 @@ impl<'a> Round<'a> {
                 is_thorough: number % THOROUGH_ONE_IN == 0,
             };
             let mut calls =
-                [rest_verbs::all(&target, &self.discovery, self.seeds)?, grpc_verbs::all(&target)?].concat();
-            calls.retain(|call| call.verb.contains(self.options.verb.as_deref().unwrap_or_default()));
+                [rest_verbs::all(&target, &self.discovery, self.seeds)?, grpc_verbs::all(&target)?]
+                    .concat();
+            calls.retain(|call| {
+                call.verb.contains(self.options.verb.as_deref().unwrap_or_default())
+            });
             ensure!(!calls.is_empty(), "no verb matches --verb; --verb='' prints them all");
             // Updates come first, while their resourceVersion is current.
             calls.sort_by_key(|call| {
-                (!call.verb.to_lowercase().contains("update"), self.options.draw(&call.verb, usize::MAX))
+                (
+                    !call.verb.to_lowercase().contains("update"),
+                    self.options.draw(&call.verb, usize::MAX),
+                )
             });
             if !target.is_thorough {
                 calls
@@ -328,14 +372,18 @@ impl<'a> Round<'a> {
         for (index, Call { verb, .. }) in calls[0].iter().enumerate() {
             let master = self.options.draw(&format!("master of {verb}"), VOTERS);
             let started = Instant::now();
-            let burst =
-                calls.iter().enumerate().map(|(client, calls)| self.clients.send(client, master, &calls[index]));
+            let burst = calls
+                .iter()
+                .enumerate()
+                .map(|(client, calls)| self.clients.send(client, master, &calls[index]));
             let responses = try_join_all(burst).await?;
 
             let peaks = self.record_peaks();
             if self.options.verb.is_some() {
                 let mut outcomes = BTreeMap::<Outcome, usize>::new();
-                responses.iter().for_each(|response| *outcomes.entry(response.outcome).or_default() += 1);
+                responses
+                    .iter()
+                    .for_each(|response| *outcomes.entry(response.outcome).or_default() += 1);
                 let refusal = responses.iter().find(|response| response.outcome != Outcome::Served);
                 let refusal = refusal.map(Response::text).unwrap_or_default();
                 println!(
@@ -349,26 +397,39 @@ impl<'a> Round<'a> {
     }
 
     /// Runs an operation while each client sends random verbs to a master.
-    async fn under_load(&self, phase: Phase, master: usize, operation: impl Future<Output = Result<()>>) -> Result<()> {
+    async fn under_load(
+        &self,
+        phase: Phase,
+        master: usize,
+        operation: impl Future<Output = Result<()>>,
+    ) -> Result<()> {
         let calls = self.calls(master).await?;
         let send = async |client: usize| {
             for turn in 0..MIXED_CALLS {
-                let call = self.options.choose(&format!("{phase:?} {client} {turn}"), &calls[client]);
+                let call =
+                    self.options.choose(&format!("{phase:?} {client} {turn}"), &calls[client]);
                 self.clients.send(client, master, call).await?;
             }
             Ok(())
         };
-        futures::future::try_join(Box::pin(operation), try_join_all((0..calls.len()).map(send))).await.map(drop)
+        futures::future::try_join(Box::pin(operation), try_join_all((0..calls.len()).map(send)))
+            .await
+            .map(drop)
     }
 
     async fn delete_everything(&self) -> Result<()> {
         let key_deletions = grpc_verbs::delete_keys()?;
         self.clients.retry(ADMIN, 0, &grpc_verbs::revoke_lease()?).await?;
-        self.clients.send(ADMIN, 0, self.options.choose("deletion of keys", &key_deletions)).await?;
+        self.clients
+            .send(ADMIN, 0, self.options.choose("deletion of keys", &key_deletions))
+            .await?;
         self.clients.require(&key_deletions[0]).await?;
 
         let delete = |verb, path: String| Call::rest(verb, Method::DELETE, path, "");
-        let collection = delete("deletecollection", format!("{}?labelSelector={LABEL}", self.objects.seed.collection));
+        let collection = delete(
+            "deletecollection",
+            format!("{}?labelSelector={LABEL}", self.objects.seed.collection),
+        );
         let mut deletions = vec![collection, grpc_verbs::delete_collection(&self.objects)?];
         let namespace = self.objects.namespace();
         if !namespace.is_empty() {
@@ -378,7 +439,10 @@ impl<'a> Round<'a> {
         let master = self.options.draw("master of the deletion", VOTERS);
         if self.clients.send(ADMIN + 1, master, first).await?.outcome == Outcome::Rejected {
             // Not every kind has the verb.
-            self.write_all(master, self.object_count, |number| delete("delete", self.objects.path(number))).await?;
+            self.write_all(master, self.object_count, |number| {
+                delete("delete", self.objects.path(number))
+            })
+            .await?;
         }
 
         // What controllers have created goes too. No kubelet confirms the deletion of pods on the fixtures' node.
@@ -398,11 +462,16 @@ impl<'a> Round<'a> {
                 if let Some(deletion) = deletions.next() {
                     self.clients.send(ADMIN, master, deletion).await?;
                 }
-                Ok(Some(self.masters.gauge(STORE_SIZE).await?).filter(|current| *current < size_bytes))
+                Ok(Some(self.masters.gauge(STORE_SIZE).await?)
+                    .filter(|current| *current < size_bytes))
             })
             .await?;
         }
-        self.clients.require(&lengthen_log()).await.map(drop).context("the empty store refuses a write")
+        self.clients
+            .require(&lengthen_log())
+            .await
+            .map(drop)
+            .context("the empty store refuses a write")
     }
 }
 

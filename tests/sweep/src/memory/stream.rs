@@ -24,14 +24,21 @@ pub(super) struct Stream {
 impl Stream {
     /// Fails if the master refuses the call.
     pub(super) async fn open(client: &Client, call: &Call) -> Result<Self> {
-        let response = client.open(call.method.clone(), &call.path, call.content_type, call.body.clone()).await?;
+        let response = client
+            .open(call.method.clone(), &call.path, call.content_type, call.body.clone())
+            .await?;
         let (head, body) = response.into_parts();
         if !head.status.is_success() {
             let message = body.collect().await?.to_bytes();
             bail!("{}: {:.300}", head.status, String::from_utf8_lossy(&message));
         }
         ensure!(!head.headers.contains_key("grpc-status"), "{}", grpc_status(&head.headers));
-        Ok(Self { body, buffer: BytesMut::new(), is_grpc: call.content_type == GRPC, is_etcd: call.is_for_etcd() })
+        Ok(Self {
+            body,
+            buffer: BytesMut::new(),
+            is_grpc: call.content_type == GRPC,
+            is_etcd: call.is_for_etcd(),
+        })
     }
 
     /// Opens a watch, and waits until the master confirms it.
@@ -66,11 +73,19 @@ impl Stream {
             if let Some(message) = self.take_message() {
                 return Ok(message);
             }
-            let frame = self.body.frame().await.context("the stream ended")?.context("the stream broke off")?;
+            let frame = self
+                .body
+                .frame()
+                .await
+                .context("the stream ended")?
+                .context("the stream broke off")?;
             match frame.into_data() {
                 Ok(data) => self.buffer.extend_from_slice(&data),
                 Err(frame) => {
-                    bail!("the stream ended with {}", grpc_status(&frame.into_trailers().unwrap_or_default()))
+                    bail!(
+                        "the stream ended with {}",
+                        grpc_status(&frame.into_trailers().unwrap_or_default())
+                    )
                 }
             }
         }

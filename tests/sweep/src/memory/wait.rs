@@ -10,7 +10,10 @@ pub(super) const HANG_LIMIT: Duration = Duration::from_secs(300);
 const INTERVAL: Duration = Duration::from_millis(200);
 
 /// Repeats `attempt` until it returns a value or an error.
-pub(super) async fn until<T>(condition: &str, mut attempt: impl AsyncFnMut() -> Result<Option<T>>) -> Result<T> {
+pub(super) async fn until<T>(
+    condition: &str,
+    mut attempt: impl AsyncFnMut() -> Result<Option<T>>,
+) -> Result<T> {
     let attempts = async {
         loop {
             if let Some(value) = attempt().await? {
@@ -19,5 +22,7 @@ pub(super) async fn until<T>(condition: &str, mut attempt: impl AsyncFnMut() -> 
             tokio::time::sleep(INTERVAL).await;
         }
     };
-    tokio::time::timeout(HANG_LIMIT, Box::pin(attempts)).await.with_context(|| format!("waiting until {condition}"))?
+    tokio::time::timeout(HANG_LIMIT, Box::pin(attempts))
+        .await
+        .with_context(|| format!("waiting until {condition}"))?
 }

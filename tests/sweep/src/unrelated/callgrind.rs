@@ -21,8 +21,10 @@ pub(super) fn is_child() -> bool {
 /// Begins the first section. Until then the child is not instrumented, and about ten times faster.
 pub(super) fn start() {
     let pid = format!("--pid={}", std::process::id());
-    let mut vgdb =
-        Command::new("vgdb").args([&*pid, "--max-invoke-ms=0", "instrumentation", "on"]).spawn().expect("vgdb");
+    let mut vgdb = Command::new("vgdb")
+        .args([&*pid, "--max-invoke-ms=0", "instrumentation", "on"])
+        .spawn()
+        .expect("vgdb");
     // Valgrind takes commands only while the program computes.
     while vgdb.try_wait().expect("the status of vgdb").is_none() {}
     assert!(vgdb.wait().is_ok_and(|status| status.success()), "vgdb failed");
@@ -52,7 +54,8 @@ pub(super) fn profiles(test: &str) -> impl Iterator<Item = Profile> {
     // The first file ends where the first section begins.
     (2_usize..).map(move |number| {
         parse(
-            &std::fs::read_to_string(directory.path().join(format!("profile.{number}"))).expect("a section's profile"),
+            &std::fs::read_to_string(directory.path().join(format!("profile.{number}")))
+                .expect("a section's profile"),
         )
     })
 }

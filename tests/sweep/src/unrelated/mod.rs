@@ -57,7 +57,8 @@ type Event = (&'static str, Step, &'static [&'static str]);
 /// Runs all scenarios, and prints their costs. `test` is the name of the calling test.
 pub fn run(test: &str) -> Report {
     cluster::record_panics();
-    let writes: Vec<[Event; 1]> = watches::CASES.iter().map(|(name, _, write)| [(*name, *write, &[][..])]).collect();
+    let writes: Vec<[Event; 1]> =
+        watches::CASES.iter().map(|(name, _, write)| [(*name, *write, &[][..])]).collect();
     let mut all: Vec<Scenario<'_>> = scenarios::ALL.to_vec();
     for ((_, add_watch, _), events) in watches::CASES.iter().zip(&writes) {
         all.push(Scenario { name: "watches", size: WATCHES, add_unrelated: *add_watch, events });
@@ -108,9 +109,16 @@ fn check_coverage(report: &mut Report) {
         }
     }
 
-    assert!(is_exercised.remove(UNREACHABLE_CONTROLLER).is_some(), "the manager lists its controllers");
+    assert!(
+        is_exercised.remove(UNREACHABLE_CONTROLLER).is_some(),
+        "the manager lists its controllers"
+    );
     let idle = is_exercised.iter().filter(|(_, is_exercised)| !**is_exercised);
-    report.add("scenarios.rs", true, idle.map(|(name, _)| format!("no event exercises {name}")).collect());
+    report.add(
+        "scenarios.rs",
+        true,
+        idle.map(|(name, _)| format!("no event exercises {name}")).collect(),
+    );
 }
 
 /// The controllers of which the manager soon publishes that they have reconciled.
@@ -163,12 +171,18 @@ fn cheapest(mut rounds: impl Iterator<Item = Profile>) -> Profile {
 }
 
 #[expect(clippy::print_stdout, reason = "the costs show how near an event is to the limit")]
-fn judge(scenario: &Scenario<'_>, (name, _, may_grow): &Event, [small, large]: &[Profile; 2], report: &mut Report) {
+fn judge(
+    scenario: &Scenario<'_>,
+    (name, _, may_grow): &Event,
+    [small, large]: &[Profile; 2],
+    report: &mut Report,
+) {
     let case = format!("{}: {name}", scenario.name);
     println!("{case}: {} and {} instructions", small[TOTAL], large[TOTAL]);
 
     let is_judged = |function: &str| {
-        function == TOTAL || JUDGED.iter().any(|module| function.trim_start_matches('<').starts_with(module))
+        function == TOTAL
+            || JUDGED.iter().any(|module| function.trim_start_matches('<').starts_with(module))
     };
     let mut growing = Vec::new();
     for (function, &cost) in large.iter().filter(|(function, _)| is_judged(function)) {
@@ -179,10 +193,13 @@ fn judge(scenario: &Scenario<'_>, (name, _, may_grow): &Event, [small, large]: &
     }
 
     // An exception must be needed. That also shows that the test sees growth. A total can be too near the limit to tell.
-    let needless =
-        may_grow.iter().filter(|part| **part != TOTAL && !growing.iter().any(|finding| finding.contains(**part)));
+    let needless = may_grow
+        .iter()
+        .filter(|part| **part != TOTAL && !growing.iter().any(|finding| finding.contains(**part)));
     let mut findings: Vec<String> =
         needless.map(|part| format!("{part} does not grow: remove the exception")).collect();
-    findings.extend(growing.into_iter().filter(|finding| !may_grow.iter().any(|part| finding.contains(*part))));
+    findings.extend(
+        growing.into_iter().filter(|finding| !may_grow.iter().any(|part| finding.contains(*part))),
+    );
     report.add(&case, true, findings);
 }

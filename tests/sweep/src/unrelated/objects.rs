@@ -16,7 +16,13 @@ pub(super) fn name(number: usize) -> String {
 }
 
 /// Creates an object of a built-in kind, and gives it the name and namespace that it lacks.
-pub(super) fn create(cluster: &mut Cluster, version: &str, kind: &str, number: usize, mut object: Value) {
+pub(super) fn create(
+    cluster: &mut Cluster,
+    version: &str,
+    kind: &str,
+    number: usize,
+    mut object: Value,
+) {
     object["apiVersion"] = version.into();
     object["kind"] = kind.into();
     // The API drops the namespace of a cluster-wide object.
@@ -67,7 +73,13 @@ pub(super) fn service(instance: &str) -> Value {
 pub(super) fn add_node(cluster: &mut Cluster, number: usize) {
     let room = json!({"cpu": "1000", "memory": "1Ti", "pods": "10000"});
     let status = json!({"capacity": room, "allocatable": room, "conditions": [{"type": "Ready", "status": "True"}]});
-    create(cluster, "v1", "Node", number, json!({"metadata": {"labels": {"host": name(number)}}, "status": status}));
+    create(
+        cluster,
+        "v1",
+        "Node",
+        number,
+        json!({"metadata": {"labels": {"host": name(number)}}, "status": status}),
+    );
 }
 
 pub(super) fn set_ready(cluster: &mut Cluster, pod: &str, number: usize, ready: &str) {
@@ -104,7 +116,13 @@ pub(super) fn add_jobs(cluster: &mut Cluster, number: usize) {
     let mut job = json!({"spec": {"template": pod("job"), "ttlSecondsAfterFinished": 0}});
     job["spec"]["template"]["spec"]["restartPolicy"] = "Never".into();
     create(cluster, "batch/v1", "Job", number, job.clone());
-    create(cluster, "batch/v1", "CronJob", number, json!({"spec": {"schedule": "@yearly", "jobTemplate": job}}));
+    create(
+        cluster,
+        "batch/v1",
+        "CronJob",
+        number,
+        json!({"spec": {"schedule": "@yearly", "jobTemplate": job}}),
+    );
 }
 
 pub(super) fn claim() -> Value {
@@ -147,7 +165,9 @@ pub(super) fn add_device_claim(cluster: &mut Cluster, number: usize) {
 pub(super) fn add_tenant(cluster: &mut Cluster, number: usize) {
     create(cluster, "v1", "Namespace", number, json!({}));
     let quota = json!({"spec": {"hard": {"services": "10"}}});
-    for (version, kind, mut object) in [("v1", "ResourceQuota", quota), ("apps/v1", "ReplicaSet", workload("web"))] {
+    for (version, kind, mut object) in
+        [("v1", "ResourceQuota", quota), ("apps/v1", "ReplicaSet", workload("web"))]
+    {
         object["metadata"]["namespace"] = name(number).into();
         create(cluster, version, kind, 0, object);
     }
@@ -174,7 +194,8 @@ pub(super) fn add_user(cluster: &mut Cluster, number: usize) {
 
 /// Whether a user may read a Secret.
 pub(super) fn may_read(cluster: &mut Cluster, user: &str, group: &str, number: usize) -> bool {
-    let attributes = json!({"namespace": NAMESPACE, "verb": "get", "resource": "secrets", "name": name(number)});
+    let attributes =
+        json!({"namespace": NAMESPACE, "verb": "get", "resource": "secrets", "name": name(number)});
     let spec = json!({"user": user, "groups": [group], "resourceAttributes": attributes});
     let review = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": spec});
     let path = "/apis/authorization.k8s.io/v1/subjectaccessreviews";

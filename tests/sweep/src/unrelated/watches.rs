@@ -19,7 +19,11 @@ use crate::cluster::Cluster;
 use crate::seeds;
 
 pub(super) const CASES: &[(&str, Step, Step)] = &[
-    ("a ConfigMap among watches of other namespaces and names", watch_config_maps, annotate_config_map),
+    (
+        "a ConfigMap among watches of other namespaces and names",
+        watch_config_maps,
+        annotate_config_map,
+    ),
     ("a custom object among watches of other namespaces", watch_widgets, add_widget),
     ("a put among etcd's watches of other keys, prefixes and ranges", watch_by_etcd, put_keys),
     ("a put among the cursors of trireme.v1's watches", watch_by_cursor, put_keys),
@@ -34,8 +38,12 @@ fn watch_config_maps(cluster: &mut Cluster, number: usize) {
     }
     cluster.watch(&match number % 4 {
         0 => format!("/api/v1/namespaces/team-{number}/configmaps"),
-        1 => format!("/api/v1/namespaces/team-{number}/configmaps?fieldSelector=metadata.name%3Do0"),
-        2 => format!("/api/v1/namespaces/{NAMESPACE}/configmaps?fieldSelector=metadata.name%3Do{number}"),
+        1 => {
+            format!("/api/v1/namespaces/team-{number}/configmaps?fieldSelector=metadata.name%3Do0")
+        }
+        2 => format!(
+            "/api/v1/namespaces/{NAMESPACE}/configmaps?fieldSelector=metadata.name%3Do{number}"
+        ),
         _ => format!("/api/v1/configmaps?fieldSelector=metadata.name%3Do{number}"),
     });
 }
@@ -67,8 +75,10 @@ fn watch_widgets(cluster: &mut Cluster, number: usize) {
 
 fn add_widget(cluster: &mut Cluster, number: usize) {
     let metadata = json!({"name": format!("o{number}")});
-    let widget = json!({"apiVersion": "unrelated.example.com/v1", "kind": "Widget", "metadata": metadata});
-    cluster.create(&format!("/apis/unrelated.example.com/v1/namespaces/{NAMESPACE}/widgets"), &widget);
+    let widget =
+        json!({"apiVersion": "unrelated.example.com/v1", "kind": "Widget", "metadata": metadata});
+    cluster
+        .create(&format!("/apis/unrelated.example.com/v1/namespaces/{NAMESPACE}/widgets"), &widget);
 }
 
 struct Member;
@@ -104,7 +114,8 @@ fn watch_by_etcd(cluster: &mut Cluster, number: usize) {
     let request_union = Some(etcd::watch_request::RequestUnion::CreateRequest(create));
     let message = etcd::WatchRequest { request_union }.encode_to_vec();
     let frame = [&[0, 0, 0, 0, message.len() as u8], &message[..]].concat();
-    let request = Request::post("/etcdserverpb.Watch/Watch").header("content-type", "application/grpc");
+    let request =
+        Request::post("/etcdserverpb.Watch/Watch").header("content-type", "application/grpc");
     let request = request.body(Body::from(frame)).expect("a request");
 
     let opened = cluster.block_on(async {
@@ -114,16 +125,22 @@ fn watch_by_etcd(cluster: &mut Cluster, number: usize) {
         tokio::spawn(async move { while body.frame().await.is_some() {} });
         etcd::WatchResponse::decode(&first[5..]).ok()
     });
-    assert!(opened.flatten().is_some_and(|response| response.created && !response.canceled), "a watch is refused");
+    assert!(
+        opened.flatten().is_some_and(|response| response.created && !response.canceled),
+        "a watch is refused"
+    );
 }
 
 /// `trireme.v1.Store` needs a Raft node, so this opens the cursor as that service does.
 fn watch_by_cursor(cluster: &mut Cluster, number: usize) {
     let store = &*cluster.store;
     let cursor = store.watch(format!("/jobs/{number}/").as_bytes(), store.snapshot().revision());
-    let mut cursor = cursor.and_then(|cursor| api_rest::quorum::until_lost(store, cursor)).expect("a cursor");
+    let mut cursor =
+        cursor.and_then(|cursor| api_rest::quorum::until_lost(store, cursor)).expect("a cursor");
     cursor.enable_progress();
-    cluster.block_on(async { drop(tokio::spawn(async move { while cursor.next(1).await.is_ok() {} })) });
+    cluster.block_on(async {
+        drop(tokio::spawn(async move { while cursor.next(1).await.is_ok() {} }))
+    });
 }
 
 fn put_keys(cluster: &mut Cluster, _round: usize) {
@@ -131,7 +148,8 @@ fn put_keys(cluster: &mut Cluster, _round: usize) {
     cluster.block_on(async {
         for number in 0..PUTS {
             let key = format!("/jobs/{number}-other/a").into();
-            let put = Op::Put(Put { key, value: Some("v".into()), lease: Some(0), want_previous: false });
+            let put =
+                Op::Put(Put { key, value: Some("v".into()), lease: Some(0), want_previous: false });
             let command = Command::EtcdTxn(Txn { then: vec![put], ..Txn::default() });
             cluster.store.propose(vec![command], Instant::now()).await.expect("a put");
             tokio::task::yield_now().await;

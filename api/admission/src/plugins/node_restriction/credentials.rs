@@ -12,7 +12,8 @@ use api_types::View;
 use api_types::authentication::TokenRequestSpec;
 use api_types::certificates::{CertificateSigningRequest, PodCertificateRequestSpec};
 use api_types::core::{
-    Node, PersistentVolume, PersistentVolumeClaim, Pod, PodSpec, ServiceAccount, Volume, VolumeProjection,
+    Node, PersistentVolume, PersistentVolumeClaim, Pod, PodSpec, ServiceAccount, Volume,
+    VolumeProjection,
 };
 use api_types::meta::ObjectMeta;
 use api_types::storage::CSIDriver;
@@ -20,7 +21,11 @@ use api_types::storage::CSIDriver;
 use crate::pod;
 use crate::review::{Permission, Refusal, Review, require};
 
-pub(super) fn check_token(review: &mut Review<'_>, spec: &TokenRequestSpec, node: &str) -> Result<(), Refusal> {
+pub(super) fn check_token(
+    review: &mut Review<'_>,
+    spec: &TokenRequestSpec,
+    node: &str,
+) -> Result<(), Refusal> {
     let bound = spec.bound_object_ref();
     let (name, uid) = (bound.name(), bound.uid());
     require!(
@@ -33,7 +38,10 @@ pub(super) fn check_token(review: &mut Review<'_>, spec: &TokenRequestSpec, node
         pod.metadata().uid() == uid,
         "the UID in the bound object reference ({uid}) does not match the UID in record. The object might have been deleted and then recreated"
     );
-    require!(pod.spec().node_name() == node, "node requested token bound to a pod scheduled on a different node");
+    require!(
+        pod.spec().node_name() == node,
+        "node requested token bound to a pod scheduled on a different node"
+    );
     require!(spec.audiences().len() <= 1, "node may only request 0 or 1 audiences");
     let audience = spec.audiences().first().unwrap_or_default();
     if !needs_audience(review, &pod, audience) {
@@ -42,16 +50,22 @@ pub(super) fn check_token(review: &mut Review<'_>, spec: &TokenRequestSpec, node
             resource: audience.to_owned(),
             namespace: review.namespace.to_owned(),
             names: vec![review.name.to_owned()],
-            refusal: format!("system:node:{node} is not authorized to request tokens for audience {audience:?}"),
+            refusal: format!(
+                "system:node:{node} is not authorized to request tokens for audience {audience:?}"
+            ),
         });
     }
     Ok(())
 }
 
 fn needs_audience(review: &Review<'_>, pod: &Pod, audience: &str) -> bool {
-    let mut drivers = pod.spec().volumes().iter().filter_map(|volume| csi_driver(review, pod, volume));
-    pod::projections(pod, VolumeProjection::SERVICE_ACCOUNT_TOKEN).any(|token| token.audience() == audience)
-        || drivers.any(|driver| driver.spec().token_requests().iter().any(|token| token.audience() == audience))
+    let mut drivers =
+        pod.spec().volumes().iter().filter_map(|volume| csi_driver(review, pod, volume));
+    pod::projections(pod, VolumeProjection::SERVICE_ACCOUNT_TOKEN)
+        .any(|token| token.audience() == audience)
+        || drivers.any(|driver| {
+            driver.spec().token_requests().iter().any(|token| token.audience() == audience)
+        })
 }
 
 fn csi_driver(review: &Review<'_>, pod: &Pod, volume: &Volume) -> Option<CSIDriver> {
@@ -75,7 +89,10 @@ pub(super) fn check_pod_certificate(
 ) -> Result<(), Refusal> {
     require!(review.creates(), "node {node:?} can only create PodCertificateRequests");
     let named = spec.node_name();
-    require!(named == node, "PodCertificateRequest.Spec.NodeName={named:?}, which is not the requesting node {node:?}");
+    require!(
+        named == node,
+        "PodCertificateRequest.Spec.NodeName={named:?}, which is not the requesting node {node:?}"
+    );
     let pod: Pod = review.existing(&POD, spec.pod_name())?;
     let path = format!("{}/{}", review.namespace, spec.pod_name());
     require!(
@@ -89,8 +106,14 @@ pub(super) fn check_pod_certificate(
     for (field, real) in [
         (PodCertificateRequestSpec::NODE_UID, stored_node.metadata().json_at(ObjectMeta::UID)),
         (PodCertificateRequestSpec::POD_UID, pod.metadata().json_at(ObjectMeta::UID)),
-        (PodCertificateRequestSpec::SERVICE_ACCOUNT_NAME, pod.spec().json_at(PodSpec::SERVICE_ACCOUNT_NAME)),
-        (PodCertificateRequestSpec::SERVICE_ACCOUNT_UID, stored_account.metadata().json_at(ObjectMeta::UID)),
+        (
+            PodCertificateRequestSpec::SERVICE_ACCOUNT_NAME,
+            pod.spec().json_at(PodSpec::SERVICE_ACCOUNT_NAME),
+        ),
+        (
+            PodCertificateRequestSpec::SERVICE_ACCOUNT_UID,
+            stored_account.metadata().json_at(ObjectMeta::UID),
+        ),
     ] {
         let named = spec.json_at(field);
         require!(
@@ -99,7 +122,9 @@ pub(super) fn check_pod_certificate(
         );
     }
     let signer = spec.signer_name();
-    if pod::projections(&pod, VolumeProjection::POD_CERTIFICATE).all(|source| source.signer_name() != signer) {
+    if pod::projections(&pod, VolumeProjection::POD_CERTIFICATE)
+        .all(|source| source.signer_name() != signer)
+    {
         review.outcome.permissions.push(Permission {
             verb: "request-serviceaccounts-podcertificate-signer",
             resource: signer.replace('/', ":"),
@@ -111,7 +136,10 @@ pub(super) fn check_pod_certificate(
     Ok(())
 }
 
-pub(super) fn check_node_certificate(request: &CertificateSigningRequest, node: &str) -> Result<(), Refusal> {
+pub(super) fn check_node_certificate(
+    request: &CertificateSigningRequest,
+    node: &str,
+) -> Result<(), Refusal> {
     if matches!(request.spec().signer_name(), KUBELET_CLIENT | KUBELET_SERVING) {
         let request = CertificateRequest::of(request.json())
             .map_err(|error| Refusal::Forbidden(format!("unable to parse csr: {error}")))?;

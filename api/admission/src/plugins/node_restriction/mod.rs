@@ -17,8 +17,10 @@ use api_types::resource::ResourceSlice;
 use crate::review::{Plugin, Refusal, Review, require};
 
 /// In the mutating phase, so that it judges what the node has sent, and not what webhooks add.
-pub(super) const PLUGIN: Plugin =
-    Plugin { mutate: |review, object| check(review, object), ..Plugin::new("NodeRestriction", &[]) };
+pub(super) const PLUGIN: Plugin = Plugin {
+    mutate: |review, object| check(review, object),
+    ..Plugin::new("NodeRestriction", &[])
+};
 
 fn check(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
     let Some(node) = review.node else { return Ok(()) };
@@ -30,9 +32,11 @@ fn check(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
         "ServiceAccount" if review.subresource == "token" => {
             credentials::check_token(review, TokenRequest::of(object).spec(), node)?
         }
-        "PodCertificateRequest" => {
-            credentials::check_pod_certificate(review, PodCertificateRequest::of(object).spec(), node)?
-        }
+        "PodCertificateRequest" => credentials::check_pod_certificate(
+            review,
+            PodCertificateRequest::of(object).spec(),
+            node,
+        )?,
         "CertificateSigningRequest" if review.creates() => {
             credentials::check_node_certificate(CertificateSigningRequest::of(object), node)?
         }
@@ -41,11 +45,18 @@ fn check(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
                 review.namespace == "kube-node-lease",
                 "can only access leases in the \"kube-node-lease\" system namespace"
             );
-            require!(review.name == node, "can only access node lease with the same name as the requesting node");
+            require!(
+                review.name == node,
+                "can only access node lease with the same name as the requesting node"
+            );
         }
-        "CSINode" => require!(review.name == node, "can only access CSINode with the same name as the requesting node"),
+        "CSINode" => require!(
+            review.name == node,
+            "can only access CSINode with the same name as the requesting node"
+        ),
         "ResourceSlice" => {
-            let (verb, slice) = if review.creates() { ("create", object) } else { ("change", review.old) };
+            let (verb, slice) =
+                if review.creates() { ("create", object) } else { ("change", review.old) };
             require!(
                 ResourceSlice::of(slice).spec().node_name() == node,
                 "can only {verb} ResourceSlice with the same NodeName as the requesting node"
@@ -57,7 +68,11 @@ fn check(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
 }
 
 /// A node reports the progress of an expansion, and nothing else.
-fn check_claim(review: &Review<'_>, claim: &PersistentVolumeClaim, node: &str) -> Result<(), Refusal> {
+fn check_claim(
+    review: &Review<'_>,
+    claim: &PersistentVolumeClaim,
+    node: &str,
+) -> Result<(), Refusal> {
     require!(review.updates("status"), "may only update PVC status");
     let (old, mut rest) = (PersistentVolumeClaim::of(review.old), claim.clone());
     if let Some(status) = rest.get_mut(PersistentVolumeClaim::STATUS) {

@@ -28,15 +28,18 @@ pub(super) fn check(review: &Review<'_>, new: &Node, node: &str) -> Result<(), R
     let labels = changed_reserved_labels(new, old);
     match review.operation {
         Operation::Create => {
-            require!(labels.is_empty(), "node {node:?} is not allowed to set the following labels: {labels}")
+            require!(
+                labels.is_empty(),
+                "node {node:?} is not allowed to set the following labels: {labels}"
+            )
         }
         Operation::Update => {
             // An update of the status keeps the spec, whatever it sends.
-            let keeps_taints =
-                review.subresource == "status" || same(new.spec().taints().json(), old.spec().taints().json());
+            let keeps_taints = review.subresource == "status"
+                || same(new.spec().taints().json(), old.spec().taints().json());
             require!(keeps_taints, "node {node:?} is not allowed to modify taints");
-            let keeps_owners =
-                new.metadata().owner_references().as_slice() == old.metadata().owner_references().as_slice();
+            let keeps_owners = new.metadata().owner_references().as_slice()
+                == old.metadata().owner_references().as_slice();
             require!(keeps_owners, "node {node:?} is not allowed to modify ownerReferences");
             require!(labels.is_empty(), "is not allowed to modify labels: {labels}");
         }
@@ -47,16 +50,21 @@ pub(super) fn check(review: &Review<'_>, new: &Node, node: &str) -> Result<(), R
 
 fn changed_reserved_labels(new: &Node, old: &Node) -> String {
     let (new, old) = (new.metadata().labels(), old.metadata().labels());
-    let changed: BTreeSet<&str> =
-        new.keys().chain(old.keys()).filter(|key| new.get(key) != old.get(key) && is_reserved(key)).collect();
+    let changed: BTreeSet<&str> = new
+        .keys()
+        .chain(old.keys())
+        .filter(|key| new.get(key) != old.get(key) && is_reserved(key))
+        .collect();
     Vec::from_iter(changed).join(", ")
 }
 
 fn is_reserved(label: &str) -> bool {
     let Some((domain, _)) = label.split_once('/') else { return false };
-    let is_under =
-        |parent: &str| domain.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
-    let is_for_kubelets =
-        is_under("kubelet.kubernetes.io") || is_under("node.kubernetes.io") || KUBELET_LABELS.contains(&label);
+    let is_under = |parent: &str| {
+        domain.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    };
+    let is_for_kubelets = is_under("kubelet.kubernetes.io")
+        || is_under("node.kubernetes.io")
+        || KUBELET_LABELS.contains(&label);
     (is_under("kubernetes.io") || is_under("k8s.io")) && !is_for_kubelets
 }

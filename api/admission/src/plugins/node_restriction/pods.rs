@@ -24,14 +24,21 @@ pub(super) fn check(review: &Review<'_>, object: &Value, node: &str) -> Result<(
         ("", Operation::Delete) => return check_own(Pod::of(review.old), node, "delete"),
         ("status", _) => return check_status(Pod::of(object), Pod::of(review.old), node),
         ("eviction", _) => return check_own(&review.existing(&POD, review.name)?, node, "evict"),
-        ("", _) => format!("unexpected operation \"UPDATE\", node {node:?} can only create and delete mirror pods"),
-        (other, _) => format!("unexpected pod subresource {other:?}, only 'status' and 'eviction' are allowed"),
+        ("", _) => format!(
+            "unexpected operation \"UPDATE\", node {node:?} can only create and delete mirror pods"
+        ),
+        (other, _) => format!(
+            "unexpected pod subresource {other:?}, only 'status' and 'eviction' are allowed"
+        ),
     };
     Err(Refusal::Forbidden(message))
 }
 
 fn check_own(pod: &Pod, node: &str, verb: &str) -> Result<(), Refusal> {
-    require!(pod.spec().node_name() == node, "node {node:?} can only {verb} pods with spec.nodeName set to itself");
+    require!(
+        pod.spec().node_name() == node,
+        "node {node:?} can only {verb} pods with spec.nodeName set to itself"
+    );
     Ok(())
 }
 
@@ -40,16 +47,25 @@ fn check_status(new: &Pod, old: &Pod, node: &str) -> Result<(), Refusal> {
     let labels = |pod: &Pod| pod.metadata().labels().present().cloned().unwrap_or_default();
     require!(labels(new) == labels(old), "node {node:?} cannot update labels through pod status");
     for field in CLAIM_STATUSES {
-        require!(same(new.status().get(field), old.status().get(field)), "node {node:?} cannot update status.{field}");
+        require!(
+            same(new.status().get(field), old.status().get(field)),
+            "node {node:?} cannot update status.{field}"
+        );
     }
     Ok(())
 }
 
 fn check_mirror(review: &Review<'_>, pod: &Pod, node: &str) -> Result<(), Refusal> {
-    require!(pod::is_mirror(pod), "pod does not have {MIRROR:?} annotation, node {node:?} can only create mirror pods");
+    require!(
+        pod::is_mirror(pod),
+        "pod does not have {MIRROR:?} annotation, node {node:?} can only create mirror pods"
+    );
     check_own(pod, node, "create")?;
     let owners = pod.metadata().owner_references();
-    require!(owners.len() <= 1, "node {node:?} can only create pods with a single owner reference set to itself");
+    require!(
+        owners.len() <= 1,
+        "node {node:?} can only create pods with a single owner reference set to itself"
+    );
     let owner = owners.first().unwrap_or(OwnerReference::absent());
     let is_node = owner.api_version() == "v1" && owner.kind() == "Node" && owner.name() == node;
     require!(is_node, "node {node:?} can only create pods with an owner reference set to itself");
@@ -65,9 +81,9 @@ fn check_mirror(review: &Review<'_>, pod: &Pod, node: &str) -> Result<(), Refusa
     let (named, real) = (owner.uid(), stored.metadata().uid());
     require!(named == real, "node {node} UID mismatch: expected {named} got {real}");
     match pod::referenced_resource(pod) {
-        Some(resource) => {
-            Err(Refusal::Forbidden(format!("node {node:?} can not create pods that reference {resource}")))
-        }
+        Some(resource) => Err(Refusal::Forbidden(format!(
+            "node {node:?} can not create pods that reference {resource}"
+        ))),
         None => Ok(()),
     }
 }

@@ -1,7 +1,9 @@
 //! AlwaysPullImages: every image is pulled, so that a pod needs credentials also for an image that its node has.
 
 use api_types::View;
-use api_types::core::{Container, EphemeralContainer, ImageVolumeSource, Pod, PodSpec, PullPolicy, Volume};
+use api_types::core::{
+    Container, EphemeralContainer, ImageVolumeSource, Pod, PodSpec, PullPolicy, Volume,
+};
 
 use crate::pod;
 use crate::review::{Plugin, Refusal, Review, mutating, require, validating};
@@ -65,7 +67,10 @@ fn validate(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn check_policies<'a>(list: &str, containers: impl Iterator<Item = &'a Container>) -> Result<(), Refusal> {
+fn check_policies<'a>(
+    list: &str,
+    containers: impl Iterator<Item = &'a Container>,
+) -> Result<(), Refusal> {
     for (index, container) in containers.enumerate() {
         require!(
             container.image_pull_policy() == Some(PullPolicy::Always),

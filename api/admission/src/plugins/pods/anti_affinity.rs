@@ -4,13 +4,19 @@ use api_types::core::Pod;
 
 use crate::review::{Plugin, Refusal, Review, require, validating};
 
-pub(crate) const PLUGIN: Plugin =
-    Plugin { validate: validating!(validate), ..Plugin::optional("LimitPodHardAntiAffinityTopology", &["Pod"]) };
+pub(crate) const PLUGIN: Plugin = Plugin {
+    validate: validating!(validate),
+    ..Plugin::optional("LimitPodHardAntiAffinityTopology", &["Pod"])
+};
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 
 fn validate(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
-    let terms = pod.spec().affinity().pod_anti_affinity().required_during_scheduling_ignored_during_execution();
+    let terms = pod
+        .spec()
+        .affinity()
+        .pod_anti_affinity()
+        .required_during_scheduling_ignored_during_execution();
     for key in terms.iter().filter(|_| review.writes()).map(|term| term.topology_key()) {
         require!(
             key == HOSTNAME,

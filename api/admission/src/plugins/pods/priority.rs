@@ -15,7 +15,8 @@ fn mutate(review: &mut Review<'_>, object: &mut Value) -> Result<(), Refusal> {
     match review.kind.kind {
         "Pod" if review.creates() => {
             let spec = Pod::of_mut(object).spec_mut();
-            let class = set_priority(review, spec, PodSpec::PRIORITY_CLASS_NAME, PodSpec::PRIORITY)?;
+            let class =
+                set_priority(review, spec, PodSpec::PRIORITY_CLASS_NAME, PodSpec::PRIORITY)?;
             set_preemption_policy(class.as_ref(), spec)?;
         }
         "PodGroup" if review.creates() => {
@@ -61,7 +62,9 @@ fn set_priority<S: View>(
 }
 
 fn set_preemption_policy(class: Option<&PriorityClass>, spec: &mut PodSpec) -> Result<(), Refusal> {
-    let policy = class.and_then(PriorityClass::preemption_policy).unwrap_or(PreemptionPolicy::PreemptLowerPriority);
+    let policy = class
+        .and_then(PriorityClass::preemption_policy)
+        .unwrap_or(PreemptionPolicy::PreemptLowerPriority);
     let given = spec.text(PodSpec::PREEMPTION_POLICY).unwrap_or(policy.as_str());
     require!(
         given == policy.as_str(),
@@ -73,15 +76,19 @@ fn set_preemption_policy(class: Option<&PriorityClass>, spec: &mut PodSpec) -> R
 
 /// The classes of the system are known before they are stored.
 fn named_class(review: &Review<'_>, name: &str) -> Result<PriorityClass, Refusal> {
-    let of_system = || SYSTEM_CLASSES.into_iter().find(|(known, ..)| *known == name).map(system_class);
-    let class = review.get(&PRIORITY_CLASS, name).or_else(|| of_system().map(PriorityClass::from_json));
+    let of_system =
+        || SYSTEM_CLASSES.into_iter().find(|(known, ..)| *known == name).map(system_class);
+    let class =
+        review.get(&PRIORITY_CLASS, name).or_else(|| of_system().map(PriorityClass::from_json));
     class.ok_or_else(|| Refusal::Forbidden(format!("no PriorityClass with name {name} was found")))
 }
 
 /// Of several defaults, which concurrent requests can make, the lowest counts.
 fn default_class(review: &Review<'_>) -> Option<PriorityClass> {
     let classes = review.list::<PriorityClass>(&PRIORITY_CLASS);
-    classes.filter(|class| class.global_default() == Some(true)).min_by_key(|class| class.value().unwrap_or(0))
+    classes
+        .filter(|class| class.global_default() == Some(true))
+        .min_by_key(|class| class.value().unwrap_or(0))
 }
 
 fn validate(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
@@ -90,7 +97,10 @@ fn validate(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
         && let Some(default) = default_class(review)
     {
         let name = default.metadata().name();
-        require!(name == review.name, "PriorityClass {name} is already marked as default. Only one default can exist");
+        require!(
+            name == review.name,
+            "PriorityClass {name} is already marked as default. Only one default can exist"
+        );
     }
     Ok(())
 }

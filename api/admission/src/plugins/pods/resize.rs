@@ -9,14 +9,18 @@ use api_types::quantity::Quantity;
 
 use crate::review::{Plugin, Refusal, Review, require, validating};
 
-pub(crate) const DECLARED_FEATURES: Plugin =
-    Plugin { validate: validating!(check_features), ..Plugin::new("NodeDeclaredFeatureValidator", &["Pod"]) };
+pub(crate) const DECLARED_FEATURES: Plugin = Plugin {
+    validate: validating!(check_features),
+    ..Plugin::new("NodeDeclaredFeatureValidator", &["Pod"])
+};
 pub(crate) const CAPACITY: Plugin =
     Plugin { validate: validating!(check_capacity), ..Plugin::new("PodResizeValidator", &["Pod"]) };
 
 /// The node of a bound pod that the request resizes.
 fn resizing_node(review: &Review<'_>, pod: &Pod) -> Result<Option<Node>, Refusal> {
-    if !review.updates("resize") || pod.metadata().generation() == Pod::of(review.old).metadata().generation() {
+    if !review.updates("resize")
+        || pod.metadata().generation() == Pod::of(review.old).metadata().generation()
+    {
         return Ok(None);
     }
     let name = pod.spec().node_name();
@@ -28,33 +32,45 @@ fn resizing_node(review: &Review<'_>, pod: &Pod) -> Result<Option<Node>, Refusal
 fn check_features(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
     let Some(node) = resizing_node(review, pod)? else { return Ok(()) };
     let (new, old) = (pod.spec(), Pod::of(review.old).spec());
-    let differ = |new: &ResourceRequirements, old: &ResourceRequirements| !same(new.json(), old.json());
+    let differ =
+        |new: &ResourceRequirements, old: &ResourceRequirements| !same(new.json(), old.json());
     let mut init_containers = new.init_containers().iter().zip(old.init_containers());
-    let resizes_init = init_containers.any(|(new, old)| !is_sidecar(new) && differ(new.resources(), old.resources()));
+    let resizes_init = init_containers
+        .any(|(new, old)| !is_sidecar(new) && differ(new.resources(), old.resources()));
     let needed = [
-        differ(new.resources(), old.resources()).then_some("InPlacePodLevelResourcesVerticalScaling"),
+        differ(new.resources(), old.resources())
+            .then_some("InPlacePodLevelResourcesVerticalScaling"),
         resizes_init.then_some("InPlacePodVerticalScalingInitContainers"),
     ];
     let declared = node.status().declared_features();
-    let missing: Vec<&str> = needed.into_iter().flatten().filter(|feature| !declared.contains(feature)).collect();
+    let missing: Vec<&str> =
+        needed.into_iter().flatten().filter(|feature| !declared.contains(feature)).collect();
     let (features, node) = (missing.join(", "), new.node_name());
-    require!(missing.is_empty(), "pod update requires features {features} which are not available on node {node:?}");
+    require!(
+        missing.is_empty(),
+        "pod update requires features {features} which are not available on node {node:?}"
+    );
     Ok(())
 }
 
 fn check_capacity(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
     let Some(node) = resizing_node(review, pod)? else { return Ok(()) };
     if let Some(os) = node.metadata().labels().get("kubernetes.io/os").filter(|os| *os != "linux") {
-        let message =
-            format!("pod resize is only supported on linux nodes, node {:?} is {os:?}", node.metadata().name());
+        let message = format!(
+            "pod resize is only supported on linux nodes, node {:?} is {os:?}",
+            node.metadata().name()
+        );
         return Err(Refusal::ForbiddenWithCause("UnsupportedPlatform", message));
     }
-    let (requests, allocatable) = (pod_requests(pod, Options::default()), Resources::from(node.status().allocatable()));
+    let (requests, allocatable) =
+        (pod_requests(pod, Options::default()), Resources::from(node.status().allocatable()));
     let lack = |name: &str, in_units: fn(Quantity) -> i64| {
-        let [asked, most] = [&requests, &allocatable].map(|list| in_units(list.get(name).unwrap_or_default()));
+        let [asked, most] =
+            [&requests, &allocatable].map(|list| in_units(list.get(name).unwrap_or_default()));
         (asked > most).then(|| format!("{name}, requested: {asked}, allocatable: {most}"))
     };
-    let lacks: Vec<String> = lack("cpu", Quantity::milli).into_iter().chain(lack("memory", Quantity::value)).collect();
+    let lacks: Vec<String> =
+        lack("cpu", Quantity::milli).into_iter().chain(lack("memory", Quantity::value)).collect();
     if lacks.is_empty() {
         return Ok(());
     }

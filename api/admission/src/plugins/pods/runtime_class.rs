@@ -9,12 +9,17 @@ use api_types::node::RuntimeClass;
 use super::tolerations::merge;
 use crate::review::{Plugin, Refusal, Review, mutating, require, validating};
 
-pub(crate) const PLUGIN: Plugin =
-    Plugin { mutate: mutating!(mutate), validate: validating!(validate), ..Plugin::new("RuntimeClass", &["Pod"]) };
+pub(crate) const PLUGIN: Plugin = Plugin {
+    mutate: mutating!(mutate),
+    validate: validating!(validate),
+    ..Plugin::new("RuntimeClass", &["Pod"])
+};
 
 /// Absent for a pod without a class.
 fn class_of(review: &Review<'_>, pod: &Pod) -> Result<RuntimeClass, Refusal> {
-    let Some(name) = pod.spec().text(PodSpec::RUNTIME_CLASS_NAME) else { return Ok(RuntimeClass::absent().clone()) };
+    let Some(name) = pod.spec().text(PodSpec::RUNTIME_CLASS_NAME) else {
+        return Ok(RuntimeClass::absent().clone());
+    };
     review
         .get(&RUNTIME_CLASS, name)
         .ok_or_else(|| Refusal::Forbidden(format!("pod rejected: RuntimeClass {name:?} not found")))

@@ -66,10 +66,15 @@ fn check_pod(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
     let policy = Policy::of(namespace.as_ref().unwrap_or(Namespace::absent()), defaults);
     let outcome = &mut review.outcome;
     if let Some(faults) = describe(policy.audit, pod) {
-        outcome.annotations.push(("pod-security.kubernetes.io/audit-violations", format!("would violate {faults}")));
+        outcome.annotations.push((
+            "pod-security.kubernetes.io/audit-violations",
+            format!("would violate {faults}"),
+        ));
     }
     if review.kind.is(&POD) && !policy.enforce.allows_all() {
-        outcome.annotations.push(("pod-security.kubernetes.io/enforce-policy", policy.enforce.to_string()));
+        outcome
+            .annotations
+            .push(("pod-security.kubernetes.io/enforce-policy", policy.enforce.to_string()));
         if let Some(faults) = describe(policy.enforce, pod) {
             return Err(Refusal::Forbidden(format!("violates {faults}")));
         }
@@ -77,7 +82,9 @@ fn check_pod(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
             return Ok(());
         }
     }
-    outcome.warnings.extend(describe(policy.warn, pod).map(|faults| format!("would violate {faults}")));
+    outcome
+        .warnings
+        .extend(describe(policy.warn, pod).map(|faults| format!("would violate {faults}")));
     Ok(())
 }
 
@@ -87,7 +94,8 @@ fn is_listed(names: &[String], name: &str) -> bool {
 
 fn check_namespace(review: &mut Review<'_>, namespace: &Namespace) -> Result<(), Refusal> {
     let PodSecurity { defaults, exemptions } = &review.settings.pod_security;
-    let (new, old) = (Policy::of(namespace, defaults), Policy::of(Namespace::of(review.old), defaults));
+    let (new, old) =
+        (Policy::of(namespace, defaults), Policy::of(Namespace::of(review.old), defaults));
     if !new.faults.is_empty() && new.faults != old.faults {
         return Err(Refusal::Invalid(new.faults));
     }
@@ -96,8 +104,9 @@ fn check_namespace(review: &mut Review<'_>, namespace: &Namespace) -> Result<(),
         let (name, ignored) = (review.name, new.labelled(namespace));
         let is_default = new.standards() == Policy::of(Namespace::absent(), defaults).standards();
         if (is_stricter || review.creates()) && !ignored.is_empty() && !is_default {
-            let warning =
-                format!("namespace {name:?} is exempt from Pod Security, and the policy ({ignored}) will be ignored");
+            let warning = format!(
+                "namespace {name:?} is exempt from Pod Security, and the policy ({ignored}) will be ignored"
+            );
             review.outcome.warnings.push(warning);
         }
     } else if is_stricter {
@@ -116,10 +125,15 @@ fn warn_of_existing_pods(review: &mut Review<'_>, standard: Standard) {
     }
     let mut by_reasons = BTreeMap::<String, Vec<String>>::new();
     let exempt = &review.settings.pod_security.exemptions.runtime_classes;
-    for pod in pods.map(Pod::from_json).filter(|pod| !is_listed(exempt, pod.spec().runtime_class_name())) {
+    for pod in
+        pods.map(Pod::from_json).filter(|pod| !is_listed(exempt, pod.spec().runtime_class_name()))
+    {
         let reasons: Vec<&str> = violations(standard, &pod).map(|(reason, _)| reason).collect();
         if !reasons.is_empty() {
-            by_reasons.entry(reasons.join(", ")).or_default().push(pod.metadata().name().to_owned());
+            by_reasons
+                .entry(reasons.join(", "))
+                .or_default()
+                .push(pod.metadata().name().to_owned());
         }
     }
     if !by_reasons.is_empty() {

@@ -10,8 +10,11 @@ use api_types::{View, fill, typed};
 use crate::pod;
 use crate::review::{Plugin, Refusal, Review, mutating, require, validating};
 
-pub(crate) const PLUGIN: Plugin =
-    Plugin { mutate: mutating!(mutate), validate: validating!(validate), ..Plugin::new("ServiceAccount", &["Pod"]) };
+pub(crate) const PLUGIN: Plugin = Plugin {
+    mutate: mutating!(mutate),
+    validate: validating!(validate),
+    ..Plugin::new("ServiceAccount", &["Pod"])
+};
 
 const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const VOLUME_PREFIX: &str = "kube-api-access-";
@@ -38,7 +41,12 @@ fn mutate(review: &mut Review<'_>, pod: &mut Pod) -> Result<(), Refusal> {
         fill!(pod, spec: { service_account_name: "default", service_account: "default" });
     }
     let account = account_of(review, pod)?;
-    if pod.spec().automount_service_account_token().or(account.automount_service_account_token()).unwrap_or(true) {
+    if pod
+        .spec()
+        .automount_service_account_token()
+        .or(account.automount_service_account_token())
+        .unwrap_or(true)
+    {
         mount_token(pod);
     }
     if !account.image_pull_secrets().is_empty() && pod.spec().image_pull_secrets().is_empty() {
@@ -58,7 +66,8 @@ fn account_of(review: &Review<'_>, pod: &Pod) -> Result<ServiceAccount, Refusal>
 
 /// A container that a webhook has added gets the volume that the others have.
 fn mount_token(pod: &mut Pod) {
-    let existing = pod.spec().volumes().iter().find(|volume| volume.name().starts_with(VOLUME_PREFIX));
+    let existing =
+        pod.spec().volumes().iter().find(|volume| volume.name().starts_with(VOLUME_PREFIX));
     let has_volume = existing.is_some();
     let name = existing.map_or_else(|| volume_name(pod), |volume| volume.name().to_owned());
     let (spec, mut is_mounted) = (pod.spec_mut(), false);
@@ -79,10 +88,12 @@ fn mount_token(pod: &mut Pod) {
 fn volume_name(pod: &Pod) -> String {
     const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
     let uid = pod.metadata().uid().bytes();
-    let hash =
-        uid.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+    let hash = uid.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    });
     let base = ALPHABET.len() as u64;
-    let letters = (0..5).map(|place| char::from(ALPHABET[(hash / base.pow(place) % base) as usize]));
+    let letters =
+        (0..5).map(|place| char::from(ALPHABET[(hash / base.pow(place) % base) as usize]));
     VOLUME_PREFIX.chars().chain(letters).collect()
 }
 
@@ -91,7 +102,10 @@ fn validate(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
         return Ok(());
     }
     if pod::is_mirror(pod) {
-        require!(pod.spec().service_account_name().is_empty(), "a mirror pod may not reference service accounts");
+        require!(
+            pod.spec().service_account_name().is_empty(),
+            "a mirror pod may not reference service accounts"
+        );
         require!(!pod::references_secrets(pod), "a mirror pod may not reference secrets");
         let has_token = pod::projects(pod, VolumeProjection::SERVICE_ACCOUNT_TOKEN);
         require!(!has_token, "a mirror pod may not use ServiceAccountToken volume projections");
@@ -106,15 +120,21 @@ fn validate(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
 
 fn check_mountable_secrets(account: &ServiceAccount, pod: &Pod) -> Result<(), Refusal> {
     let secrets: BTreeSet<&str> = account.secrets().iter().map(|secret| secret.name()).collect();
-    let pull_secrets: BTreeSet<&str> = account.image_pull_secrets().iter().map(|secret| secret.name()).collect();
-    let reason =
-        format!("is not allowed because service account {} does not reference that", account.metadata().name());
+    let pull_secrets: BTreeSet<&str> =
+        account.image_pull_secrets().iter().map(|secret| secret.name()).collect();
+    let reason = format!(
+        "is not allowed because service account {} does not reference that",
+        account.metadata().name()
+    );
     for name in pod::mounted_secrets(pod) {
         require!(secrets.contains(name), "secret.secretName={name:?} {reason} secret");
     }
     for (index, secret) in pod.spec().image_pull_secrets().iter().enumerate() {
         let name = secret.name();
-        require!(pull_secrets.contains(name), "imagePullSecrets[{index}].name={name:?} {reason} imagePullSecret");
+        require!(
+            pull_secrets.contains(name),
+            "imagePullSecrets[{index}].name={name:?} {reason} imagePullSecret"
+        );
     }
     Ok(())
 }

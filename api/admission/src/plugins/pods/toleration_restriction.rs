@@ -24,12 +24,17 @@ fn mutate(review: &mut Review<'_>, pod: &mut Pod) -> Result<(), Refusal> {
     }
     let mut added = Vec::new();
     if review.creates() {
-        let defaults = annotation(review, DEFAULTS)?.unwrap_or_else(|| review.settings.tolerations.default.clone());
+        let defaults = annotation(review, DEFAULTS)?
+            .unwrap_or_else(|| review.settings.tolerations.default.clone());
         added.extend(defaults.into_iter().map(Toleration::from_json));
     }
     if qos_class(pod.spec().json()) != "BestEffort" {
         let (operator, effect) = (TolerationOperator::Exists, TaintEffect::NoSchedule);
-        added.push(typed!(Toleration { key: "node.kubernetes.io/memory-pressure", operator, effect }));
+        added.push(typed!(Toleration {
+            key: "node.kubernetes.io/memory-pressure",
+            operator,
+            effect
+        }));
     }
     if !added.is_empty() {
         merge(pod, &added);
@@ -44,7 +49,8 @@ fn validate(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
     let of_namespace = annotation(review, WHITELIST)?;
     let scope = if of_namespace.is_some() { "namespace" } else { "cluster" };
     let allowed = of_namespace.as_ref().unwrap_or(&review.settings.tolerations.whitelist);
-    let is_allowed = |own: &Toleration| allowed.iter().any(|wide| covers(Toleration::of(wide), own));
+    let is_allowed =
+        |own: &Toleration| allowed.iter().any(|wide| covers(Toleration::of(wide), own));
     if allowed.is_empty() || pod.spec().tolerations().iter().all(is_allowed) {
         return Ok(());
     }
@@ -61,7 +67,9 @@ fn annotation(review: &Review<'_>, key: &str) -> Result<Option<Vec<Value>>, Refu
         Some("") => Ok(Some(Vec::new())),
         Some(list) => match api_json::from_str::<Vec<Value>>(list) {
             Ok(items) if items.iter().all(Value::is_object) => Ok(Some(items)),
-            _ => Err(Refusal::Failed(format!("the annotation {key} of the namespace is no list of tolerations"))),
+            _ => Err(Refusal::Failed(format!(
+                "the annotation {key} of the namespace is no list of tolerations"
+            ))),
         },
     }
 }

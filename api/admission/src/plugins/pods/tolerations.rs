@@ -10,8 +10,10 @@ use api_types::typed;
 use crate::review::{Plugin, Refusal, Review, mutating};
 use crate::settings::OutageSeconds;
 
-pub(crate) const DEFAULT_SECONDS: Plugin =
-    Plugin { mutate: mutating!(tolerate_outages), ..Plugin::new("DefaultTolerationSeconds", &["Pod"]) };
+pub(crate) const DEFAULT_SECONDS: Plugin = Plugin {
+    mutate: mutating!(tolerate_outages),
+    ..Plugin::new("DefaultTolerationSeconds", &["Pod"])
+};
 pub(crate) const EXTENDED_RESOURCES: Plugin = Plugin {
     mutate: mutating!(tolerate_resources),
     is_default: false,
@@ -24,13 +26,22 @@ fn tolerate_outages(review: &mut Review<'_>, pod: &mut Pod) -> Result<(), Refusa
         return Ok(());
     }
     let OutageSeconds { not_ready, unreachable } = review.settings.outages;
-    for (key, seconds) in [("node.kubernetes.io/not-ready", not_ready), ("node.kubernetes.io/unreachable", unreachable)]
-    {
+    for (key, seconds) in [
+        ("node.kubernetes.io/not-ready", not_ready),
+        ("node.kubernetes.io/unreachable", unreachable),
+    ] {
         // As in kube-apiserver, operator and value are not compared.
         let mut patterns = pod.spec().tolerations().iter().map(Toleration::pattern);
-        if !patterns.any(|own| ["", key].contains(&own.key) && ["", "NoExecute"].contains(&own.effect)) {
+        if !patterns
+            .any(|own| ["", key].contains(&own.key) && ["", "NoExecute"].contains(&own.effect))
+        {
             let (operator, effect) = (TolerationOperator::Exists, TaintEffect::NoExecute);
-            let default = typed!(Toleration { key, operator, effect, toleration_seconds: i64::from(seconds) });
+            let default = typed!(Toleration {
+                key,
+                operator,
+                effect,
+                toleration_seconds: i64::from(seconds)
+            });
             pod.spec_mut().tolerations_mut().push(default);
         }
     }
@@ -39,7 +50,9 @@ fn tolerate_outages(review: &mut Review<'_>, pod: &mut Pod) -> Result<(), Refusa
 
 fn tolerate_resources(review: &mut Review<'_>, pod: &mut Pod) -> Result<(), Refusal> {
     if review.writes() {
-        for (key, _) in container_requests(pod.spec()).iter().filter(|(name, _)| is_extended_resource(name)) {
+        for (key, _) in
+            container_requests(pod.spec()).iter().filter(|(name, _)| is_extended_resource(name))
+        {
             let (operator, effect) = (TolerationOperator::Exists, TaintEffect::NoSchedule);
             tolerate(pod, &typed!(Toleration { key, operator, effect }));
         }
@@ -85,10 +98,14 @@ fn without_redundant(all: &[Toleration]) -> Vec<Toleration> {
 pub(super) fn covers(wide: &Toleration, narrow: &Toleration) -> bool {
     let exists = wide.operator() == Some(TolerationOperator::Exists);
     let limit = wide.toleration_seconds().filter(|_| wide.effect() == Some(TaintEffect::NoExecute));
-    let is_equal = |toleration: &Toleration| matches!(toleration.operator(), None | Some(TolerationOperator::Equal));
+    let is_equal = |toleration: &Toleration| {
+        matches!(toleration.operator(), None | Some(TolerationOperator::Equal))
+    };
     wide == narrow
         || ((wide.key() == narrow.key() || (exists && wide.key().is_empty()))
             && wide.effect().is_none_or(|effect| narrow.effect() == Some(effect))
-            && limit.is_none_or(|limit| narrow.toleration_seconds().is_some_and(|seconds| seconds <= limit))
+            && limit.is_none_or(|limit| {
+                narrow.toleration_seconds().is_some_and(|seconds| seconds <= limit)
+            })
             && (exists || (is_equal(wide) && is_equal(narrow) && wide.value() == narrow.value())))
 }

@@ -43,7 +43,8 @@ impl Exposure for ServiceSpec {
     }
 
     fn is_reachable_from_outside(&self) -> bool {
-        self.may_have_node_ports() || (self.is(ServiceType::ClusterIP) && !self.external_ips().is_empty())
+        self.may_have_node_ports()
+            || (self.is(ServiceType::ClusterIP) && !self.external_ips().is_empty())
     }
 
     fn has_health_check(&self) -> bool {

@@ -25,7 +25,10 @@ pub(super) fn prepare(service: &mut Value, old: Option<&Value>) {
     let old = spec_of(old);
     if spec.is(ServiceType::ExternalName) {
         // Validation refuses the list. A valid policy is dropped, for such a Service has no traffic.
-        if !spec.cluster_ip().is_empty() && spec.cluster_ips().is_empty() && spec.cluster_ip() != old.cluster_ip() {
+        if !spec.cluster_ip().is_empty()
+            && spec.cluster_ips().is_empty()
+            && spec.cluster_ip() != old.cluster_ip()
+        {
             spec.set_cluster_ips([spec.cluster_ip().to_owned()]);
         }
         if spec.internal_traffic_policy().is_some() {
@@ -33,7 +36,11 @@ pub(super) fn prepare(service: &mut Value, old: Option<&Value>) {
         }
         return;
     }
-    let policy = if is_unrestricted(spec) { IPFamilyPolicy::RequireDualStack } else { IPFamilyPolicy::SingleStack };
+    let policy = if is_unrestricted(spec) {
+        IPFamilyPolicy::RequireDualStack
+    } else {
+        IPFamilyPolicy::SingleStack
+    };
     spec.set_default(ServiceSpec::IP_FAMILY_POLICY, old.ip_family_policy().unwrap_or(policy));
     if !spec.cluster_ip().is_empty() && spec.cluster_ips().is_empty() {
         if old.cluster_ips().first() == Some(spec.cluster_ip()) {
@@ -80,15 +87,25 @@ pub fn assign_families(service: &mut Value, old: Option<&Value>, configured: &[F
     let mut findings = Findings::default();
     check_policy(spec, old, available.len(), &mut findings);
     let mut families = requested(&spec, &available, &mut findings);
-    let count = if spec.ip_family_policy() == Some(IPFamilyPolicy::SingleStack) { 1 } else { available.len() };
+    let count = if spec.ip_family_policy() == Some(IPFamilyPolicy::SingleStack) {
+        1
+    } else {
+        available.len()
+    };
     available.retain(|family| !families.contains(family));
     families.extend(available);
-    let families: ListOf<IPFamily> = families.into_iter().take(count).map(IPFamily::parse).collect();
+    let families: ListOf<IPFamily> =
+        families.into_iter().take(count).map(IPFamily::parse).collect();
     Service::of_mut(service).spec_mut().set_ip_families(families);
     findings.done()
 }
 
-fn check_policy(spec: Cursor<'_, ServiceSpec>, old: &ServiceSpec, available: usize, findings: &mut Findings) {
+fn check_policy(
+    spec: Cursor<'_, ServiceSpec>,
+    old: &ServiceSpec,
+    available: usize,
+    findings: &mut Findings,
+) {
     let policy = spec.field(ServiceSpec::IP_FAMILY_POLICY);
     for (before, after, one, several) in [
         (old.cluster_ips().len(), spec.cluster_ips().len(), "cluster IP", "cluster IPs"),
@@ -96,7 +113,9 @@ fn check_policy(spec: Cursor<'_, ServiceSpec>, old: &ServiceSpec, available: usi
     ] {
         let message = match (policy.read() == Some(IPFamilyPolicy::SingleStack), before, after) {
             (true, _, 2) => {
-                format!("must be 'RequireDualStack' or 'PreferDualStack' when multiple {several} are specified")
+                format!(
+                    "must be 'RequireDualStack' or 'PreferDualStack' when multiple {several} are specified"
+                )
             }
             (false, 2, 1) => format!("must be 'SingleStack' to release the secondary {one}"),
             _ => continue,
@@ -109,8 +128,13 @@ fn check_policy(spec: Cursor<'_, ServiceSpec>, old: &ServiceSpec, available: usi
 }
 
 /// The families that a Service names, and those of the addresses that it names.
-fn requested<'a>(spec: &'a Cursor<'a, ServiceSpec>, available: &[&str], findings: &mut Findings) -> Vec<&'a str> {
-    let (named, addresses) = (spec.field(ServiceSpec::IP_FAMILIES), spec.field(ServiceSpec::CLUSTER_IPS));
+fn requested<'a>(
+    spec: &'a Cursor<'a, ServiceSpec>,
+    available: &[&str],
+    findings: &mut Findings,
+) -> Vec<&'a str> {
+    let (named, addresses) =
+        (spec.field(ServiceSpec::IP_FAMILIES), spec.field(ServiceSpec::CLUSTER_IPS));
     for family in named.items().filter(|family| !available.contains(&family.text())) {
         family.invalid("not configured on this cluster", findings);
     }

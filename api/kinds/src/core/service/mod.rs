@@ -8,14 +8,16 @@ mod validate;
 mod warnings;
 
 pub use exposure::{
-    has_cluster_ip, has_health_check, has_node_ports, is_headless, may_have_node_ports, publishes_not_ready,
+    has_cluster_ip, has_health_check, has_node_ports, is_headless, may_have_node_ports,
+    publishes_not_ready,
 };
 pub use families::assign_families;
 
 use api_json::Value;
 use api_types::core::{
     ClientIPConfig, LoadBalancerIngress, LoadBalancerStatus, Protocol, Service, ServiceAffinity,
-    ServiceExternalTrafficPolicy, ServiceInternalTrafficPolicy, ServicePort, ServiceSpec, ServiceStatus, ServiceType,
+    ServiceExternalTrafficPolicy, ServiceInternalTrafficPolicy, ServicePort, ServiceSpec,
+    ServiceStatus, ServiceType,
 };
 use api_types::{View, typed};
 
@@ -78,7 +80,9 @@ pub static SERVICE: Kind = Kind {
     cells: printing::cells,
     selectable: &[
         ("spec.clusterIP", |service| Service::of(service).spec().cluster_ip().to_owned()),
-        ("spec.type", |service| Service::of(service).spec().text(ServiceSpec::TYPE).unwrap_or_default().to_owned()),
+        ("spec.type", |service| {
+            Service::of(service).spec().text(ServiceSpec::TYPE).unwrap_or_default().to_owned()
+        }),
     ],
     // Since 1.36 a Service's name need not start with a letter (KEP-5311).
     name_rule: names::dns1123_label,
@@ -111,19 +115,29 @@ fn set_defaults(object: &mut Value) {
         }
     }
     traffic(spec);
-    let balancer = service.get_mut(Service::STATUS).and_then(|status| status.get_mut(ServiceStatus::LOAD_BALANCER));
+    let balancer = service
+        .get_mut(Service::STATUS)
+        .and_then(|status| status.get_mut(ServiceStatus::LOAD_BALANCER));
     let Some(balancer) = balancer else { return };
-    for ingress in balancer.each_mut(LoadBalancerStatus::INGRESS).filter(|ingress| !ingress.ip().is_empty()) {
+    for ingress in
+        balancer.each_mut(LoadBalancerStatus::INGRESS).filter(|ingress| !ingress.ip().is_empty())
+    {
         ingress.set_default(LoadBalancerIngress::IP_MODE, "VIP");
     }
 }
 
 fn traffic(spec: &mut ServiceSpec) {
     if spec.is_reachable_from_outside() {
-        spec.default_text(ServiceSpec::EXTERNAL_TRAFFIC_POLICY, ServiceExternalTrafficPolicy::Cluster);
+        spec.default_text(
+            ServiceSpec::EXTERNAL_TRAFFIC_POLICY,
+            ServiceExternalTrafficPolicy::Cluster,
+        );
     }
     if spec.is_proxied() {
-        spec.set_default(ServiceSpec::INTERNAL_TRAFFIC_POLICY, ServiceInternalTrafficPolicy::Cluster);
+        spec.set_default(
+            ServiceSpec::INTERNAL_TRAFFIC_POLICY,
+            ServiceInternalTrafficPolicy::Cluster,
+        );
     }
     if spec.is(ServiceType::LoadBalancer) {
         spec.set_default(ServiceSpec::ALLOCATE_LOAD_BALANCER_NODE_PORTS, true);

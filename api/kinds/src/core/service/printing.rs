@@ -24,7 +24,8 @@ pub(super) fn cells(object: &Value, now_us: i64) -> Vec<Cell> {
 }
 
 fn port(port: &ServicePort) -> String {
-    let (number, protocol) = (port.port().unwrap_or(0), port.text(ServicePort::PROTOCOL).unwrap_or_default());
+    let (number, protocol) =
+        (port.port().unwrap_or(0), port.text(ServicePort::PROTOCOL).unwrap_or_default());
     match port.node_port().unwrap_or(0) {
         0 => format!("{number}/{protocol}"),
         node => format!("{number}:{node}/{protocol}"),
@@ -68,7 +69,10 @@ mod tests {
             json!({"spec": {"type": "NodePort", "clusterIPs": ["10.0.0.1"], "ports": [{"port": 80, "nodePort": 30080, "protocol": "TCP"}]}}),
             ["NodePort", "10.0.0.1", "<none>", "80:30080/TCP"],
         );
-        check(json!({"spec": {"type": "LoadBalancer"}}), ["LoadBalancer", "<none>", "<pending>", "<none>"]);
+        check(
+            json!({"spec": {"type": "LoadBalancer"}}),
+            ["LoadBalancer", "<none>", "<pending>", "<none>"],
+        );
         check(
             json!({"spec": {"type": "LoadBalancer"}, "status": {"loadBalancer": {"ingress": [{"ip": "1.2.3.4"}]}}}),
             ["LoadBalancer", "<none>", "1.2.3.4", "<none>"],

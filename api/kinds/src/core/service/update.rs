@@ -36,14 +36,19 @@ fn keep_allotted(new: &mut ServiceSpec, old: &ServiceSpec) {
                 keep(new, old, ServiceSpec::CLUSTER_IPS);
             }
         }
-    } else if new.cluster_ips() == old.cluster_ips() && new.cluster_ips().first() != Some(new.cluster_ip()) {
+    } else if new.cluster_ips() == old.cluster_ips()
+        && new.cluster_ips().first() != Some(new.cluster_ip())
+    {
         // Only the older of the two fields was changed.
         new.set_cluster_ips([new.cluster_ip().to_owned()]);
     }
     if new.may_have_node_ports() && old.may_have_node_ports() {
         keep_node_ports(new, old);
     }
-    if new.has_health_check() && old.has_health_check() && new.health_check_node_port().unwrap_or(0) == 0 {
+    if new.has_health_check()
+        && old.has_health_check()
+        && new.health_check_node_port().unwrap_or(0) == 0
+    {
         keep(new, old, ServiceSpec::HEALTH_CHECK_NODE_PORT);
     }
 }
@@ -62,14 +67,17 @@ fn node_port(port: &ServicePort) -> i64 {
 /// Ports that name no number on the nodes keep theirs. They are the same port by name, or else by number and protocol.
 fn keep_node_ports(new: &mut ServiceSpec, old: &ServiceSpec) {
     let Some(ports) = new.get_mut(ServiceSpec::PORTS) else { return };
-    let with_protocol =
-        |port: &ServicePort, number: i64| (port.text(ServicePort::PROTOCOL).unwrap_or_default().to_owned(), number);
+    let with_protocol = |port: &ServicePort, number: i64| {
+        (port.text(ServicePort::PROTOCOL).unwrap_or_default().to_owned(), number)
+    };
     let by_name = |port: &ServicePort| (port.name().to_owned(), 0_i64);
     let by_place = |port: &ServicePort| with_protocol(port, port.port().unwrap_or(0));
-    let mut taken: BTreeSet<_> = ports.iter().map(|port| with_protocol(port, node_port(port))).collect();
+    let mut taken: BTreeSet<_> =
+        ports.iter().map(|port| with_protocol(port, node_port(port))).collect();
     for key in [&by_name as &dyn Fn(&ServicePort) -> (String, i64), &by_place] {
         // In reverse, so that the first of several counts.
-        let before: BTreeMap<_, _> = old.ports().iter().rev().map(|port| (key(port), node_port(port))).collect();
+        let before: BTreeMap<_, _> =
+            old.ports().iter().rev().map(|port| (key(port), node_port(port))).collect();
         for port in ports.iter_mut().filter(|port| node_port(port) == 0) {
             let number = before.get(&key(port)).copied().unwrap_or(0);
             if number != 0 && taken.insert(with_protocol(port, number)) {
@@ -82,7 +90,9 @@ fn keep_node_ports(new: &mut ServiceSpec, old: &ServiceSpec) {
 /// What belongs to the old type alone, and came back unchanged, goes with it.
 fn drop_dependent(new: &mut ServiceSpec, old: &ServiceSpec) {
     if !old.is(ServiceType::ExternalName) && new.is(ServiceType::ExternalName) {
-        if is_unchanged(new, old, ServiceSpec::CLUSTER_IP) && is_unchanged(new, old, ServiceSpec::CLUSTER_IPS) {
+        if is_unchanged(new, old, ServiceSpec::CLUSTER_IP)
+            && is_unchanged(new, old, ServiceSpec::CLUSTER_IPS)
+        {
             new.remove(ServiceSpec::CLUSTER_IP);
             new.remove(ServiceSpec::CLUSTER_IPS);
         }
@@ -93,7 +103,8 @@ fn drop_dependent(new: &mut ServiceSpec, old: &ServiceSpec) {
     if old.may_have_node_ports() && !new.may_have_node_ports() {
         let before: BTreeSet<i64> = old.ports().iter().map(node_port).collect();
         if new.ports().iter().map(node_port).all(|number| number == 0 || before.contains(&number)) {
-            new.each_mut(ServiceSpec::PORTS).for_each(|port| drop(port.remove(ServicePort::NODE_PORT)));
+            new.each_mut(ServiceSpec::PORTS)
+                .for_each(|port| drop(port.remove(ServicePort::NODE_PORT)));
         }
     }
     if old.has_health_check() && !new.has_health_check() {
@@ -126,11 +137,16 @@ pub(super) fn validate(new: &Value, old: &Value) -> Causes {
         if both(|spec| !spec.is(ServiceType::ExternalName)) && !both(Exposure::is_headless) {
             addresses(new, old, findings);
         }
-        if both(|spec| spec.is(ServiceType::LoadBalancer)) && new.load_balancer_class() != old.load_balancer_class() {
-            new.field(ServiceSpec::LOAD_BALANCER_CLASS).invalid("may not change once set", findings);
+        if both(|spec| spec.is(ServiceType::LoadBalancer))
+            && new.load_balancer_class() != old.load_balancer_class()
+        {
+            new.field(ServiceSpec::LOAD_BALANCER_CLASS)
+                .invalid("may not change once set", findings);
         }
-        let (port, before) =
-            (new.field(ServiceSpec::HEALTH_CHECK_NODE_PORT), old.health_check_node_port().unwrap_or(0));
+        let (port, before) = (
+            new.field(ServiceSpec::HEALTH_CHECK_NODE_PORT),
+            old.health_check_node_port().unwrap_or(0),
+        );
         if both(Exposure::has_health_check) && before != 0 && port.integer() != before {
             findings.forbidden(port.at, IMMUTABLE);
         }
@@ -138,9 +154,14 @@ pub(super) fn validate(new: &Value, old: &Value) -> Causes {
 }
 
 fn addresses(new: Cursor<'_, ServiceSpec>, old: &ServiceSpec, findings: &mut Findings) {
-    let (addresses, families) = (new.field(ServiceSpec::CLUSTER_IPS), new.field(ServiceSpec::IP_FAMILIES));
+    let (addresses, families) =
+        (new.field(ServiceSpec::CLUSTER_IPS), new.field(ServiceSpec::IP_FAMILIES));
     if addresses.is_empty() && !old.cluster_ips().is_empty() {
-        findings.invalid(addresses.at.index(0), &Value::Array(Vec::new()), "primary clusterIP can not be unset");
+        findings.invalid(
+            addresses.at.index(0),
+            &Value::Array(Vec::new()),
+            "primary clusterIP can not be unset",
+        );
     }
     for (address, before) in addresses.items().zip(old.cluster_ips()) {
         if address.text() != before {
@@ -187,13 +208,21 @@ mod tests {
             assert_eq!(found, expected, "{new}");
         };
         let both = json!([port("t", "TCP", 53, 30_053), port("u", "UDP", 53, 30_053)]);
-        check(both.clone(), json!([port("t", "TCP", 53, 0), port("u", "UDP", 53, 0)]), &[30_053, 30_053]);
+        check(
+            both.clone(),
+            json!([port("t", "TCP", 53, 0), port("u", "UDP", 53, 0)]),
+            &[30_053, 30_053],
+        );
         // Another port under the same name, and the same port under another name.
         check(both.clone(), json!([port("t", "TCP", 54, 0)]), &[30_053]);
         check(both.clone(), json!([port("x", "TCP", 53, 0)]), &[30_053]);
         check(both.clone(), json!([port("x", "TCP", 54, 0)]), &[0]);
         // A number goes to one port of a protocol alone.
-        check(both.clone(), json!([port("t", "TCP", 54, 0), port("x", "TCP", 53, 0)]), &[30_053, 0]);
+        check(
+            both.clone(),
+            json!([port("t", "TCP", 54, 0), port("x", "TCP", 53, 0)]),
+            &[30_053, 0],
+        );
         check(both, json!([port("t", "TCP", 53, 0), port("x", "TCP", 54, 30_053)]), &[0, 30_053]);
     }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use api_json::Value;
 use api_types::core::{
-    ClientIPConfig, IPFamily, LoadBalancerIngress, LoadBalancerStatus, Service, ServiceAffinity, ServicePort,
-    ServiceSpec, ServiceStatus, ServiceType, SessionAffinityConfig,
+    ClientIPConfig, IPFamily, LoadBalancerIngress, LoadBalancerStatus, Service, ServiceAffinity,
+    ServicePort, ServiceSpec, ServiceStatus, ServiceType, SessionAffinityConfig,
 };
 use api_types::meta::ObjectMeta;
 use api_types::{MapOf, View, typed};
@@ -32,7 +32,11 @@ pub(super) fn service(object: &Value) -> Causes {
         if spec.has_cluster_ip() {
             spec.field(ServiceSpec::PORTS).require("", findings);
         }
-        annotations(service.field(Service::METADATA).field(ObjectMeta::ANNOTATIONS), &spec, findings);
+        annotations(
+            service.field(Service::METADATA).field(ObjectMeta::ANNOTATIONS),
+            &spec,
+            findings,
+        );
         by_type(spec, findings);
         ports(spec, findings);
         meta::validate_labels(spec.field(ServiceSpec::SELECTOR), findings);
@@ -62,7 +66,8 @@ pub(super) fn select_causes(all: &[Cause], new: &Value, _old: Option<&Value>) ->
 
 fn annotations(all: Cursor<'_, MapOf<String>>, spec: &ServiceSpec, findings: &mut Findings) {
     if all.get(HINTS).zip(all.get(MODE)).is_some_and(|(hints, mode)| hints != mode) {
-        all.key(MODE).invalid(&format!("must match annotations[{HINTS}] when both are specified"), findings);
+        all.key(MODE)
+            .invalid(&format!("must match annotations[{HINTS}] when both are specified"), findings);
     }
     let ranges = all.key(SOURCE_RANGES);
     if !ranges.is_set() || !spec.load_balancer_source_ranges().is_empty() {
@@ -71,7 +76,9 @@ fn annotations(all: Cursor<'_, MapOf<String>>, spec: &ServiceSpec, findings: &mu
     if !spec.is(ServiceType::LoadBalancer) {
         ranges.forbid(ONLY, findings);
     }
-    for range in ranges.text().split(',').map(str::trim).filter(|_| !ranges.text().trim().is_empty()) {
+    for range in
+        ranges.text().split(',').map(str::trim).filter(|_| !ranges.text().trim().is_empty())
+    {
         findings.names(ranges.at, range, names::host_cidr(range));
     }
 }
@@ -84,7 +91,9 @@ fn by_type(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
         }
         Some(ServiceType::ExternalName) => {
             const NEVER: &str = "may not be set for ExternalName services";
-            for list in [spec.field(ServiceSpec::CLUSTER_IPS), spec.field(ServiceSpec::IP_FAMILIES).cast()] {
+            for list in
+                [spec.field(ServiceSpec::CLUSTER_IPS), spec.field(ServiceSpec::IP_FAMILIES).cast()]
+            {
                 if !list.is_empty() {
                     list.forbid(NEVER, findings);
                 }
@@ -110,7 +119,11 @@ fn ports(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
             findings.duplicate(name.at, name.text());
         }
         check_port_number(port.field(ServicePort::PORT), findings);
-        protocols(port.field(ServicePort::PROTOCOL), port.field(ServicePort::APP_PROTOCOL), findings);
+        protocols(
+            port.field(ServicePort::PROTOCOL),
+            port.field(ServicePort::APP_PROTOCOL),
+            findings,
+        );
         check_port(port.field(ServicePort::TARGET_PORT), findings);
     }
     let (mut own, mut of_nodes) = (BTreeSet::new(), BTreeSet::new());
@@ -149,12 +162,15 @@ fn affinity(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
 
 /// Addresses and families of addresses.
 fn addresses(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
-    let (all, families) = (spec.field(ServiceSpec::CLUSTER_IPS), spec.field(ServiceSpec::IP_FAMILIES));
+    let (all, families) =
+        (spec.field(ServiceSpec::CLUSTER_IPS), spec.field(ServiceSpec::IP_FAMILIES));
     match (spec.cluster_ip(), all.first()) {
         ("", Some(_)) => all.invalid("must be empty when `clusterIP` is not specified", findings),
         ("", None) => {}
         (_, None) => findings.required(all.at, ""),
-        (address, Some(first)) if address != first => all.invalid("first value must match `clusterIP`", findings),
+        (address, Some(first)) if address != first => {
+            all.invalid("first value must match `clusterIP`", findings)
+        }
         _ => {}
     }
     let mut seen = BTreeSet::new();
@@ -182,14 +198,19 @@ fn addresses(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
         return;
     }
     if all.len() > 1
-        && all.iter().all(|address| address.contains(':') == all.first().is_some_and(|first| first.contains(':')))
+        && all.iter().all(|address| {
+            address.contains(':') == all.first().is_some_and(|first| first.contains(':'))
+        })
     {
         all.invalid("may specify no more than one IP for each IP family", findings);
     }
     for (index, address) in all.items().enumerate() {
         let other = if address.text().contains(':') { IPFamily::IPv4 } else { IPFamily::IPv6 };
         if families.read().get(index) == Some(Some(other)) {
-            address.invalid(&format!("expected an {other} value as indicated by `ipFamilies[{index}]`"), findings);
+            address.invalid(
+                &format!("expected an {other} value as indicated by `ipFamilies[{index}]`"),
+                findings,
+            );
         }
     }
 }
@@ -203,8 +224,9 @@ pub(super) fn masked_ranges(object: &Value, _: Option<&Value>, gates: &FeatureGa
         let (metadata, spec) = (service.field(Service::METADATA), service.field(Service::SPEC));
         let annotations = metadata.field(ObjectMeta::ANNOTATIONS);
         let annotated = annotations.key(SOURCE_RANGES);
-        let ranges =
-            spec.field(ServiceSpec::LOAD_BALANCER_SOURCE_RANGES).shown_at(spec.at.field("LoadBalancerSourceRanges"));
+        let ranges = spec
+            .field(ServiceSpec::LOAD_BALANCER_SOURCE_RANGES)
+            .shown_at(spec.at.field("LoadBalancerSourceRanges"));
         for text in annotated.text().split(',').map(str::trim).filter(|_| ranges.is_empty()) {
             findings.names(annotated.at, text, names::masked_cidr(text));
         }
@@ -217,8 +239,9 @@ pub(super) fn masked_ranges(object: &Value, _: Option<&Value>, gates: &FeatureGa
 
 fn balancing(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
     let is_balanced = spec.is(ServiceType::LoadBalancer);
-    let ranges =
-        spec.field(ServiceSpec::LOAD_BALANCER_SOURCE_RANGES).shown_at(spec.at.field("LoadBalancerSourceRanges"));
+    let ranges = spec
+        .field(ServiceSpec::LOAD_BALANCER_SOURCE_RANGES)
+        .shown_at(spec.at.field("LoadBalancerSourceRanges"));
     if !ranges.is_empty() && !is_balanced {
         ranges.forbid(ONLY, findings);
     }
@@ -244,7 +267,10 @@ fn traffic(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
     }
     let check = spec.field(ServiceSpec::HEALTH_CHECK_NODE_PORT);
     if check.integer() != 0 && !spec.has_health_check() {
-        check.invalid("may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'", findings);
+        check.invalid(
+            "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'",
+            findings,
+        );
     } else if check.integer() != 0 {
         check_port_number(check, findings);
     }
@@ -270,7 +296,8 @@ pub(super) fn load_balancer(new: &Value, _old: &Value) -> Causes {
 }
 
 fn ingress_point(point: Cursor<'_, LoadBalancerIngress>, findings: &mut Findings) {
-    let (ip, mode) = (point.field(LoadBalancerIngress::IP), point.field(LoadBalancerIngress::IP_MODE));
+    let (ip, mode) =
+        (point.field(LoadBalancerIngress::IP), point.field(LoadBalancerIngress::IP_MODE));
     ip.optional_name(names::legacy_ip_address, findings);
     if ip.is_blank() {
         mode.forbid("may not be specified when `ip` is not set", findings);
@@ -299,7 +326,8 @@ mod tests {
             let mut object = json!({"spec": spec});
             (SERVICE.strategy.default)(&mut object);
             let refused = super::super::tests::families(&mut object);
-            let found: Vec<String> = service(&object).iter().chain(&refused).map(ToString::to_string).collect();
+            let found: Vec<String> =
+                service(&object).iter().chain(&refused).map(ToString::to_string).collect();
             assert_eq!(found, expected);
         };
         check(json!({"ports": [{"port": 80}]}), &[]);
@@ -332,7 +360,9 @@ mod tests {
         );
         check(
             json!({"type": "NodePort", "clusterIP": "None", "ports": [{"port": 80}]}),
-            &["spec.clusterIPs[0]: Invalid value: \"None\": may not be set to 'None' for NodePort services"],
+            &[
+                "spec.clusterIPs[0]: Invalid value: \"None\": may not be set to 'None' for NodePort services",
+            ],
         );
         check(
             json!({"clusterIP": "x", "ports": [{"port": 80}]}),

@@ -36,7 +36,9 @@ pub(super) fn service(service: &Value) -> Vec<String> {
     }
     external_ips.items().for_each(|ip| warnings.ip(ip.text(), ip.at));
     if !external_ips.is_empty() && !headless && !external_name {
-        warnings.say("spec.externalIPs is deprecated and may no longer be implemented in some clusters");
+        warnings.say(
+            "spec.externalIPs is deprecated and may no longer be implemented in some clusters",
+        );
     }
     warnings.ip(balancer_ip.text(), balancer_ip.at);
     for range in spec.field(ServiceSpec::LOAD_BALANCER_SOURCE_RANGES).items() {
@@ -49,7 +51,8 @@ pub(super) fn service(service: &Value) -> Vec<String> {
         warnings.say("spec.externalName is ignored when spec.type is not \"ExternalName\"");
     }
     if spec.traffic_distribution() == "PreferClose" {
-        warnings.say("spec.trafficDistribution: \"PreferClose\" is deprecated; use \"PreferSameZone\"");
+        warnings
+            .say("spec.trafficDistribution: \"PreferClose\" is deprecated; use \"PreferSameZone\"");
     }
     warnings.done()
 }

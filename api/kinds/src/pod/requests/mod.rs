@@ -56,7 +56,10 @@ impl Resources {
 
     fn combine(&mut self, other: &Self, combined: fn(Quantity, Quantity) -> Quantity) {
         for (name, amount) in &other.0 {
-            self.0.entry(name.clone()).and_modify(|own| *own = combined(*own, *amount)).or_insert(*amount);
+            self.0
+                .entry(name.clone())
+                .and_modify(|own| *own = combined(*own, *amount))
+                .or_insert(*amount);
         }
     }
 }
@@ -120,8 +123,11 @@ pub fn pod_limits(pod: &Pod, options: Options<'_>) -> Resources {
     let (spec, status) = (pod.spec(), pod.status());
     let sum = Sum { spec, status, options: Options { default_requests: None, ..options } };
     let whole = [status.resources().limits()];
-    let mut limits =
-        sum.of_containers(|container| container.resources().limits(), [|status| status.resources().limits()], whole);
+    let mut limits = sum.of_containers(
+        |container| container.resources().limits(),
+        [|status| status.resources().limits()],
+        whole,
+    );
     sum.apply_pod_level(&mut limits, spec.resources().limits(), &whole);
     for (name, overhead) in amounts(spec.overhead()).filter(|_| !options.exclude_overhead) {
         if let Some(limit) = limits.0.get_mut(name).filter(|limit| limit.sign().is_ne()) {
@@ -148,7 +154,10 @@ pub fn is_sidecar(init_container: &Container) -> bool {
 
 /// Whether the node has refused the pod's resize for good. The amounts in the spec then hold nothing.
 pub fn is_resize_infeasible(status: &PodStatus) -> bool {
-    status.conditions().condition("PodResizePending").is_some_and(|pending| pending.reason() == "Infeasible")
+    status
+        .conditions()
+        .condition("PodResizePending")
+        .is_some_and(|pending| pending.reason() == "Infeasible")
 }
 
 /// The steps that requests and limits share.
@@ -173,14 +182,16 @@ impl Sum<'_> {
         }
         let is_infeasible = is_resize_infeasible(self.status);
         let mut largest = if is_infeasible { Resources::default() } else { of_specs() };
-        let statuses = || self.status.container_statuses().iter().chain(self.status.init_container_statuses());
+        let statuses =
+            || self.status.container_statuses().iter().chain(self.status.init_container_statuses());
         if self.options.statuses == Statuses::All && whole.iter().all(|list| !list.is_empty()) {
             whole.iter().for_each(|list| largest.raise_to(&Resources::from(*list)));
         } else if is_infeasible || statuses().next().is_some() {
             for reported in reported {
                 largest.raise_to(&peak(self.spec, |container| {
                     let own = statuses().find(|status| status.name() == container.name());
-                    let fallback = if is_infeasible { ResourceList::absent() } else { wanted(container) };
+                    let fallback =
+                        if is_infeasible { ResourceList::absent() } else { wanted(container) };
                     self.with_defaults(own.map(reported).and_then(non_empty).unwrap_or(fallback))
                 }));
             }
@@ -195,7 +206,12 @@ impl Sum<'_> {
     }
 
     /// Replaces the containers' amounts by those for the whole pod, if its spec has any.
-    fn apply_pod_level(&self, sum: &mut Resources, wanted: &ResourceList, reported: &[&ResourceList]) {
+    fn apply_pod_level(
+        &self,
+        sum: &mut Resources,
+        wanted: &ResourceList,
+        reported: &[&ResourceList],
+    ) {
         if !wanted.keys().any(is_pod_level) {
             return;
         }
@@ -212,7 +228,8 @@ impl Sum<'_> {
 
 /// The most that the containers need at one time.
 fn peak(spec: &PodSpec, of_container: impl Fn(&Container) -> Resources) -> Resources {
-    let (mut running, mut sidecars, mut initializing) = <(Resources, Resources, Resources)>::default();
+    let (mut running, mut sidecars, mut initializing) =
+        <(Resources, Resources, Resources)>::default();
     spec.containers().iter().for_each(|container| running.add(&of_container(container)));
     for container in spec.init_containers() {
         let mut needed = of_container(container);

@@ -17,8 +17,9 @@ fn with(mut object: Value, field: &str, value: Value) -> Value {
 /// `requests / limits`
 fn effective(spec: &Value, status: &Value, options: Options<'_>) -> String {
     let pod = Pod::from_json(json!({"spec": spec, "status": status}));
-    let show =
-        |list: Resources| list.iter().map(|(name, amount)| format!("{name}={amount}")).collect::<Vec<_>>().join(",");
+    let show = |list: Resources| {
+        list.iter().map(|(name, amount)| format!("{name}={amount}")).collect::<Vec<_>>().join(",")
+    };
     format!("{} / {}", show(pod_requests(&pod, options)), show(pod_limits(&pod, options)))
 }
 
@@ -42,7 +43,10 @@ fn a_spec_needs_its_peak_and_its_overhead() {
         assert_eq!(effective(&spec, &Value::Null, Options::default()), expected, "{spec}");
     }
     let without = Options { exclude_overhead: true, ..Options::default() };
-    assert_eq!(effective(&json!({"containers": one, "overhead": overhead}), &Value::Null, without), "cpu=1 / cpu=1");
+    assert_eq!(
+        effective(&json!({"containers": one, "overhead": overhead}), &Value::Null, without),
+        "cpu=1 / cpu=1"
+    );
 }
 
 #[test]
@@ -67,15 +71,25 @@ fn a_resize_holds_the_largest_sum_unless_infeasible() {
         // What one container hands to another is not counted twice.
         (json!({"containerStatuses": [cpu("a", 1), cpu("b", 4)]}), "cpu=5 / cpu=5"),
         (json!({"containerStatuses": smaller, "conditions": pending("Deferred")}), "cpu=5 / cpu=5"),
-        (json!({"containerStatuses": smaller, "conditions": pending("Infeasible")}), "cpu=3 / cpu=3"),
-        (json!({"containerStatuses": [cpu("a", 2)], "conditions": pending("Infeasible")}), "cpu=2 / cpu=2"),
+        (
+            json!({"containerStatuses": smaller, "conditions": pending("Infeasible")}),
+            "cpu=3 / cpu=3",
+        ),
+        (
+            json!({"containerStatuses": [cpu("a", 2)], "conditions": pending("Infeasible")}),
+            "cpu=2 / cpu=2",
+        ),
         (
             json!({"containerStatuses": smaller, "conditions": [{"type": "Other", "reason": "Infeasible"}]}),
             "cpu=5 / cpu=5",
         ),
     ] {
         for statuses in [Statuses::OfContainers, Statuses::All] {
-            assert_eq!(effective(&spec, &status, Options { statuses, ..Options::default() }), expected, "{status}");
+            assert_eq!(
+                effective(&spec, &status, Options { statuses, ..Options::default() }),
+                expected,
+                "{status}"
+            );
         }
         assert_eq!(effective(&spec, &status, Options::default()), "cpu=5 / cpu=5");
     }
@@ -84,9 +98,14 @@ fn a_resize_holds_the_largest_sum_unless_infeasible() {
 #[test]
 fn the_status_of_the_whole_pod_counts_when_asked_for() {
     let containers = json!({"containers": [cpu("a", 1)]});
-    let whole = |amount| with(containers.clone(), "resources", cpu("", amount)["resources"].clone());
+    let whole =
+        |amount| with(containers.clone(), "resources", cpu("", amount)["resources"].clone());
     let status = json!({"resources": cpu("", 3)["resources"], "allocatedResources": {"cpu": 4}});
-    let refused = with(status.clone(), "conditions", json!([{"type": "PodResizePending", "reason": "Infeasible"}]));
+    let refused = with(
+        status.clone(),
+        "conditions",
+        json!([{"type": "PodResizePending", "reason": "Infeasible"}]),
+    );
     for (spec, status, statuses, expected) in [
         (containers.clone(), &status, Statuses::All, "cpu=4 / cpu=3"),
         (whole(2), &status, Statuses::All, "cpu=4 / cpu=3"),
@@ -94,6 +113,10 @@ fn the_status_of_the_whole_pod_counts_when_asked_for() {
         (whole(9), &status, Statuses::All, "cpu=9 / cpu=9"),
         (whole(9), &refused, Statuses::All, "cpu=4 / cpu=3"),
     ] {
-        assert_eq!(effective(&spec, status, Options { statuses, ..Options::default() }), expected, "{spec}");
+        assert_eq!(
+            effective(&spec, status, Options { statuses, ..Options::default() }),
+            expected,
+            "{spec}"
+        );
     }
 }

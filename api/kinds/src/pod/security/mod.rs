@@ -5,8 +5,8 @@ pub(super) mod operating_system;
 use std::collections::BTreeSet;
 
 use api_types::core::{
-    AppArmorProfile, AppArmorProfileType, PodSecurityContext, PodSpec, ProcMountType, SeccompProfile,
-    SeccompProfileType, SecurityContext, Sysctl,
+    AppArmorProfile, AppArmorProfileType, PodSecurityContext, PodSpec, ProcMountType,
+    SeccompProfile, SeccompProfileType, SecurityContext, Sysctl,
 };
 use api_types::{Field, ListOf, View};
 
@@ -19,12 +19,26 @@ use crate::validation::paths::relative_path;
 const SYSCTL_BYTES_MAX: usize = 253;
 const PROFILE_BYTES_MAX: usize = 4095;
 /// The sysctls below `kernel.` that belong to the IPC namespace.
-const IPC_SYSCTLS: &[&str] =
-    &["sem", "shm", "shmall", "shmmax", "shmmni", "shm_rmid_forced", "msg", "msgmax", "msgmnb", "msgmni"];
+const IPC_SYSCTLS: &[&str] = &[
+    "sem",
+    "shm",
+    "shmall",
+    "shmmax",
+    "shmmni",
+    "shm_rmid_forced",
+    "msg",
+    "msgmax",
+    "msgmnb",
+    "msgmni",
+];
 const SYSCTL: &str = "must have at most 253 characters and match regex ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$";
 
 /// Findings about the security context of a container.
-pub(super) fn container(context: Cursor<'_, SecurityContext>, host_users: bool, findings: &mut Findings) {
+pub(super) fn container(
+    context: Cursor<'_, SecurityContext>,
+    host_users: bool,
+    findings: &mut Findings,
+) {
     id(context.field(SecurityContext::RUN_AS_USER), findings);
     id(context.field(SecurityContext::RUN_AS_GROUP), findings);
     let mount = context.field(SecurityContext::PROC_MOUNT);
@@ -37,7 +51,10 @@ pub(super) fn container(context: Cursor<'_, SecurityContext>, host_users: bool, 
     app_armor(context.field(SecurityContext::APP_ARMOR_PROFILE), findings);
     if context.allow_privilege_escalation() == Some(false) {
         if context.privileged() == Some(true) {
-            context.invalid("cannot set `allowPrivilegeEscalation` to false and `privileged` to true", findings);
+            context.invalid(
+                "cannot set `allowPrivilegeEscalation` to false and `privileged` to true",
+                findings,
+            );
         }
         if context.capabilities().add().contains("CAP_SYS_ADMIN") {
             let message = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
@@ -49,7 +66,11 @@ pub(super) fn container(context: Cursor<'_, SecurityContext>, host_users: bool, 
 /// Findings about the security context of a pod.
 pub(super) fn pod(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
     let context = spec.field(PodSpec::SECURITY_CONTEXT);
-    for field in [PodSecurityContext::FS_GROUP, PodSecurityContext::RUN_AS_USER, PodSecurityContext::RUN_AS_GROUP] {
+    for field in [
+        PodSecurityContext::FS_GROUP,
+        PodSecurityContext::RUN_AS_USER,
+        PodSecurityContext::RUN_AS_GROUP,
+    ] {
         id(context.field(field), findings);
     }
     for group in context.field(PodSecurityContext::SUPPLEMENTAL_GROUPS).items() {
@@ -60,7 +81,9 @@ pub(super) fn pod(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
     sysctls(context.field(PodSecurityContext::SYSCTLS), &spec, findings);
     context.field(PodSecurityContext::FS_GROUP_CHANGE_POLICY).known(findings);
     context.field(PodSecurityContext::SUPPLEMENTAL_GROUPS_POLICY).known(findings);
-    context.field(PodSecurityContext::SE_LINUX_CHANGE_POLICY).one_of(&["MountOption", "Recursive"], findings);
+    context
+        .field(PodSecurityContext::SE_LINUX_CHANGE_POLICY)
+        .one_of(&["MountOption", "Recursive"], findings);
     seccomp(context.field(PodSecurityContext::SECCOMP_PROFILE), findings);
     operating_system::windows_options(context.field(PodSecurityContext::WINDOWS_OPTIONS), findings);
     app_armor(context.field(PodSecurityContext::APP_ARMOR_PROFILE), findings);
@@ -70,14 +93,19 @@ fn seccomp(profile: Cursor<'_, SeccompProfile>, findings: &mut Findings) {
     if !profile.is_present() {
         return;
     }
-    let (kind, local) = (profile.field(SeccompProfile::TYPE), profile.field(SeccompProfile::LOCALHOST_PROFILE));
+    let (kind, local) =
+        (profile.field(SeccompProfile::TYPE), profile.field(SeccompProfile::LOCALHOST_PROFILE));
     if kind.require("type is required when seccompProfile is set", findings) {
         kind.known(findings);
     }
     match (kind.read() == Some(SeccompProfileType::Localhost), local.is_set()) {
         (true, false) => findings.required(local.at, "must be set when seccomp type is Localhost"),
         (true, true) => relative_path(local, findings),
-        (false, true) => findings.invalid(local.at, profile.value, "can only be set when seccomp type is Localhost"),
+        (false, true) => findings.invalid(
+            local.at,
+            profile.value,
+            "can only be set when seccomp type is Localhost",
+        ),
         (false, false) => {}
     }
 }
@@ -86,11 +114,14 @@ pub(super) fn app_armor(profile: Cursor<'_, AppArmorProfile>, findings: &mut Fin
     if !profile.is_present() {
         return;
     }
-    let (kind, local) = (profile.field(AppArmorProfile::TYPE), profile.field(AppArmorProfile::LOCALHOST_PROFILE));
+    let (kind, local) =
+        (profile.field(AppArmorProfile::TYPE), profile.field(AppArmorProfile::LOCALHOST_PROFILE));
     match kind.read() {
         Some(AppArmorProfileType::Localhost) => {
             match local.text().trim() {
-                trimmed if trimmed != local.text() => local.invalid("must not be padded with whitespace", findings),
+                trimmed if trimmed != local.text() => {
+                    local.invalid("must not be padded with whitespace", findings)
+                }
                 "" => findings.required(local.at, "must be set when AppArmor type is Localhost"),
                 _ => {}
             }
@@ -101,7 +132,9 @@ pub(super) fn app_armor(profile: Cursor<'_, AppArmorProfile>, findings: &mut Fin
                 local.invalid("can only be set when AppArmor type is Localhost", findings);
             }
         }
-        None if kind.is_blank() => findings.required(kind.at, "type is required when appArmorProfile is set"),
+        None if kind.is_blank() => {
+            findings.required(kind.at, "type is required when appArmorProfile is set")
+        }
         None => kind.known(findings),
     }
 }

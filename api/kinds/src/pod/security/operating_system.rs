@@ -33,7 +33,10 @@ fn linux(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
     const MESSAGE: &str = "windows options cannot be set for a linux pod";
     spec.field(PodSpec::SECURITY_CONTEXT).field(OfPod::WINDOWS_OPTIONS).forbid(MESSAGE, findings);
     each_container(spec, &mut |container| {
-        container.field(Container::SECURITY_CONTEXT).field(OfContainer::WINDOWS_OPTIONS).forbid(MESSAGE, findings);
+        container
+            .field(Container::SECURITY_CONTEXT)
+            .field(OfContainer::WINDOWS_OPTIONS)
+            .forbid(MESSAGE, findings);
     });
 }
 
@@ -90,7 +93,9 @@ fn host_processes(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
         let own = options.field(Options::HOST_PROCESS);
         if let Some(of_pod) = of_pod.filter(|of_pod| own.read() == Some(!of_pod)) {
             own.invalid(
-                &format!("pod hostProcess value must be identical if both are specified, was {of_pod}"),
+                &format!(
+                    "pod hostProcess value must be identical if both are specified, was {of_pod}"
+                ),
                 findings,
             );
         }
@@ -104,7 +109,11 @@ fn host_processes(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
     }
     if any && spec.host_network() != Some(true) {
         let message = "hostNetwork must be true if pod contains any hostProcess containers";
-        findings.invalid(spec.at.child(PodSpec::HOST_NETWORK), &api_json::Value::Bool(false), message);
+        findings.invalid(
+            spec.at.child(PodSpec::HOST_NETWORK),
+            &api_json::Value::Bool(false),
+            message,
+        );
     }
 }
 
@@ -136,7 +145,8 @@ fn user_name_faults(name: &str) -> Vec<&'static str> {
     if name.bytes().any(|byte| byte.is_ascii_control()) {
         return vec!["runAsUserName cannot contain control characters"];
     }
-    let (domain, user) = name.split_once('\\').map_or((None, name), |(domain, user)| (Some(domain), user));
+    let (domain, user) =
+        name.split_once('\\').map_or((None, name), |(domain, user)| (Some(domain), user));
     if user.contains('\\') {
         return vec!["runAsUserName cannot contain more than one backslash"];
     }
@@ -145,8 +155,9 @@ fn user_name_faults(name: &str) -> Vec<&'static str> {
             && !domain.starts_with('.')
             && !domain.contains(['/', ':', '*', '?', '"', '<', '>', '|'])
     };
-    let is_dns =
-        |domain: &str| domain.to_ascii_lowercase().split('.').all(|label| names::dns1123_label(label).is_empty());
+    let is_dns = |domain: &str| {
+        domain.to_ascii_lowercase().split('.').all(|label| names::dns1123_label(label).is_empty())
+    };
     let faults = [
         (
             domain.is_some_and(|domain| domain.len() > DOMAIN_BYTES_MAX),
@@ -157,7 +168,10 @@ fn user_name_faults(name: &str) -> Vec<&'static str> {
             "runAsUserName's Domain doesn't match the NetBios nor the DNS format",
         ),
         (user.is_empty(), "runAsUserName's User cannot be empty"),
-        (user.len() > USER_BYTES_MAX, "runAsUserName's User length must not be longer than 104 characters"),
+        (
+            user.len() > USER_BYTES_MAX,
+            "runAsUserName's User length must not be longer than 104 characters",
+        ),
         (
             !user.is_empty() && user.trim_matches(['.', ' ']).is_empty(),
             "runAsUserName's User cannot contain only periods or spaces",

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::core::{
-    Container, ContainerExtendedResourceRequest as Mapping, ContainerStatus, NodeAllocatableMappedResources as Mapped,
-    NodeAllocatableOverheadResources as Overhead, NodeAllocatableResourceClaimStatus as NodeAllocatable,
-    PodExtendedResourceClaimStatus as Extended, PodResourceClaim, PodResourceClaimStatus as ClaimStatus, PodSpec,
-    PodStatus, ResourceHealth, ResourceStatus,
+    Container, ContainerExtendedResourceRequest as Mapping, ContainerStatus,
+    NodeAllocatableMappedResources as Mapped, NodeAllocatableOverheadResources as Overhead,
+    NodeAllocatableResourceClaimStatus as NodeAllocatable,
+    PodExtendedResourceClaimStatus as Extended, PodResourceClaim,
+    PodResourceClaimStatus as ClaimStatus, PodSpec, PodStatus, ResourceHealth, ResourceStatus,
 };
 use api_types::{Amount, ListOf};
 
@@ -55,14 +56,21 @@ fn claims(statuses: Cursor<'_, ListOf<ClaimStatus>>, spec: &PodSpec, findings: &
 }
 
 fn extended_resources(status: Cursor<'_, Extended>, spec: &PodSpec, findings: &mut Findings) {
-    let containers: BTreeMap<&str, &Container> =
-        spec.init_containers().iter().chain(spec.containers()).map(|container| (container.name(), container)).collect();
+    let containers: BTreeMap<&str, &Container> = spec
+        .init_containers()
+        .iter()
+        .chain(spec.containers())
+        .map(|container| (container.name(), container))
+        .collect();
     let mappings = status.field(Extended::REQUEST_MAPPINGS);
     mappings.require("at least one request mapping is required", findings);
     let mut seen = BTreeSet::new();
     for mapping in mappings.items() {
-        let (container, resource, request) =
-            (mapping.read().container_name(), mapping.read().resource_name(), mapping.read().request_name());
+        let (container, resource, request) = (
+            mapping.read().container_name(),
+            mapping.read().resource_name(),
+            mapping.read().request_name(),
+        );
         match containers.get(container) {
             Some(container) if container.resources().requests().contains_key(resource) => {}
             Some(_) => {
@@ -75,7 +83,11 @@ fn extended_resources(status: Cursor<'_, Extended>, spec: &PodSpec, findings: &m
             }
         }
         // Kubernetes leaves the mapping out of this path.
-        findings.names(status.at.child(Mapping::REQUEST_NAME), request, names::dns1123_label(request));
+        findings.names(
+            status.at.child(Mapping::REQUEST_NAME),
+            request,
+            names::dns1123_label(request),
+        );
         if !seen.insert((container, resource, request)) {
             for field in [Mapping::CONTAINER_NAME, Mapping::RESOURCE_NAME, Mapping::REQUEST_NAME] {
                 findings.duplicate(mapping.at.child(field), mapping.field(field).text());
@@ -87,10 +99,16 @@ fn extended_resources(status: Cursor<'_, Extended>, spec: &PodSpec, findings: &m
 
 /// Processors and memory that claims have allocated.
 fn node_allocatable(status: Cursor<'_, PodStatus>, spec: &PodSpec, findings: &mut Findings) {
-    let Some(list) = status.find(PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES) else { return };
+    let Some(list) = status.find(PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES) else {
+        return;
+    };
     let generated = status.resource_claim_statuses().iter().map(ClaimStatus::resource_claim_name);
-    let known: BTreeSet<&str> =
-        spec.resource_claims().iter().map(PodResourceClaim::resource_claim_name).chain(generated).collect();
+    let known: BTreeSet<&str> = spec
+        .resource_claims()
+        .iter()
+        .map(PodResourceClaim::resource_claim_name)
+        .chain(generated)
+        .collect();
     let check_name = |name: Cursor<'_, String>, findings: &mut Findings| {
         if name.require("", findings) && !is_pod_level(name.text()) {
             name.invalid("must be a node allocatable resource name", findings);
@@ -108,7 +126,8 @@ fn node_allocatable(status: Cursor<'_, PodStatus>, spec: &PodSpec, findings: &mu
             name.invalid("no mapping found in pod reference", findings);
         }
         claim.field(NodeAllocatable::CONTAINERS).unique(findings);
-        let (mapping, overheads) = (claim.field(NodeAllocatable::MAPPING), claim.field(NodeAllocatable::OVERHEAD));
+        let (mapping, overheads) =
+            (claim.field(NodeAllocatable::MAPPING), claim.field(NodeAllocatable::OVERHEAD));
         mapping.unique_by(Mapped::NAME, findings);
         for mapped in mapping.items() {
             check_name(mapped.field(Mapped::NAME), findings);
@@ -118,9 +137,14 @@ fn node_allocatable(status: Cursor<'_, PodStatus>, spec: &PodSpec, findings: &mu
         overheads.unique_by(Overhead::NAME, findings);
         for overhead in overheads.items() {
             check_name(overhead.field(Overhead::NAME), findings);
-            let amounts = [overhead.field(Overhead::PER_POD), overhead.field(Overhead::PER_CONTAINER)];
+            let amounts =
+                [overhead.field(Overhead::PER_POD), overhead.field(Overhead::PER_CONTAINER)];
             if !amounts.iter().any(Cursor::is_set) {
-                findings.invalid(overhead.at, "", "at least one of perPod or perContainer must be set");
+                findings.invalid(
+                    overhead.at,
+                    "",
+                    "at least one of perPod or perContainer must be set",
+                );
             }
             amounts.into_iter().for_each(|amount| check_amount(amount, findings));
         }
@@ -144,19 +168,27 @@ fn health(
         for resource in status.field(ContainerStatus::ALLOCATED_RESOURCES_STATUS).items() {
             let (name, at) = (resource.name(), resource.at.child(ResourceStatus::NAME));
             match (container, name.strip_prefix(CLAIM)) {
-                (Some(container), Some(claim)) if !claimed.contains(&(container.name(), claim.to_owned())) => {
+                (Some(container), Some(claim))
+                    if !claimed.contains(&(container.name(), claim.to_owned())) =>
+                {
                     let message = "must match one of the container's resource claims as 'claim:<claimName>/<requestName>' when container.resources.claims[*].request is set or 'claim:<claimName>' when it is empty";
                     findings.invalid(at, name, message);
                 }
                 (Some(container), None) if !container.resources().requests().contains_key(name) => {
-                    findings.invalid(at, name, "must match one of the container's resource requests");
+                    findings.invalid(
+                        at,
+                        name,
+                        "must match one of the container's resource requests",
+                    );
                 }
                 _ => {}
             }
             let devices = resource.field(ResourceStatus::RESOURCES);
             devices.unique_field(ResourceHealth::RESOURCE_ID, findings);
             for device in devices.items() {
-                device.field(ResourceHealth::HEALTH).supported(&["Healthy", "Unhealthy", "Unknown"], findings);
+                device
+                    .field(ResourceHealth::HEALTH)
+                    .supported(&["Healthy", "Unhealthy", "Unknown"], findings);
                 if let Some(message) = device.find(ResourceHealth::MESSAGE) {
                     message.require("must be non-empty if specified", findings);
                     message.max_bytes(HEALTH_MESSAGE_BYTES_MAX, findings);
@@ -171,20 +203,33 @@ fn claimed_resources<'a>(
     containers: &BTreeMap<&'a str, &'a Container>,
     extended: &Extended,
 ) -> BTreeSet<(&'a str, String)> {
-    let joined =
-        |claim: &str, request: &str| if request.is_empty() { claim.to_owned() } else { format!("{claim}/{request}") };
+    let joined = |claim: &str, request: &str| {
+        if request.is_empty() { claim.to_owned() } else { format!("{claim}/{request}") }
+    };
     let mut claimed = BTreeSet::new();
     for (name, container) in containers {
-        claimed
-            .extend(container.resources().claims().iter().map(|claim| (*name, joined(claim.name(), claim.request()))));
+        claimed.extend(
+            container
+                .resources()
+                .claims()
+                .iter()
+                .map(|claim| (*name, joined(claim.name(), claim.request()))),
+        );
     }
     // An invalid name has a finding already, and a long one would be copied for each mapping.
     if names::dns1123_subdomain(extended.resource_claim_name()).is_empty() {
-        for mapping in extended.request_mappings().iter().filter(|mapping| !mapping.request_name().is_empty()) {
-            let Some((name, container)) = containers.get_key_value(mapping.container_name()) else { continue };
+        for mapping in
+            extended.request_mappings().iter().filter(|mapping| !mapping.request_name().is_empty())
+        {
+            let Some((name, container)) = containers.get_key_value(mapping.container_name()) else {
+                continue;
+            };
             let wanted = container.resources().requests().at(mapping.resource_name()).quantity();
             if wanted.is_some_and(|wanted| wanted.sign().is_ne()) {
-                claimed.insert((*name, joined(extended.resource_claim_name(), mapping.request_name())));
+                claimed.insert((
+                    *name,
+                    joined(extended.resource_claim_name(), mapping.request_name()),
+                ));
             }
         }
     }

@@ -7,8 +7,9 @@ use std::net::IpAddr;
 
 use api_json::Value;
 use api_types::core::{
-    Container, ContainerRestartRule, ContainerStatus, ContainerUser, HostIP, ImageVolumeStatus, LinuxContainerUser,
-    Pod, PodCondition, PodIP, PodPhase, PodSpec, PodStatus, PodVolumeHealth, RestartPolicy, Volume, VolumeMountStatus,
+    Container, ContainerRestartRule, ContainerStatus, ContainerUser, HostIP, ImageVolumeStatus,
+    LinuxContainerUser, Pod, PodCondition, PodIP, PodPhase, PodSpec, PodStatus, PodVolumeHealth,
+    RestartPolicy, Volume, VolumeMountStatus,
 };
 use api_types::meta::ObjectMeta;
 use api_types::{ListOf, View};
@@ -82,7 +83,8 @@ pub(super) fn validate(new: &Value, old: &Value) -> Causes {
         if !nominated.is_blank() && nominated.text() != before.nominated_node_name() {
             nominated.name(names::dns1123_subdomain, findings);
             if !spec.node_name().is_empty() {
-                nominated.forbid("may not be set on pods that are already bound to a node", findings);
+                nominated
+                    .forbid("may not be set on pods that are already bound to a node", findings);
             }
         }
         status.field(PodStatus::OBSERVED_GENERATION).within(0.., NEGATIVE, findings);
@@ -93,24 +95,40 @@ pub(super) fn validate(new: &Value, old: &Value) -> Causes {
                 (PodStatus::CONTAINER_STATUSES, spec.containers()),
                 (PodStatus::INIT_CONTAINER_STATUSES, spec.init_containers()),
             ] {
-                transitions(status.field(list), before.get(list), containers, spec.restart_policy(), findings);
+                transitions(
+                    status.field(list),
+                    before.get(list),
+                    containers,
+                    spec.restart_policy(),
+                    findings,
+                );
             }
         }
         // Ephemeral containers never restart.
         let ephemeral = PodStatus::EPHEMERAL_CONTAINER_STATUSES;
-        transitions(status.field(ephemeral), before.get(ephemeral), ListOf::absent(), None, findings);
+        transitions(
+            status.field(ephemeral),
+            before.get(ephemeral),
+            ListOf::absent(),
+            None,
+            findings,
+        );
         devices::validate(status, spec, findings);
         volume_health(status.field(PodStatus::VOLUME_HEALTH), spec, findings);
         let pod_ips = status.field(PodStatus::POD_IPS);
         addresses(pod_ips, findings);
         primary_address(pod_ips, status.pod_ip(), findings);
         let host_ips = status.field(PodStatus::HOST_IPS);
-        if let Some(first) = host_ips.items().next().filter(|first| first.ip() != status.host_ip()) {
+        if let Some(first) = host_ips.items().next().filter(|first| first.ip() != status.host_ip())
+        {
             findings.invalid(first.at.child(HostIP::IP), first.ip(), "must be equal to `hostIP`");
         }
         addresses(host_ips.cast(), findings);
         for list in STATUS_LISTS {
-            status.field(list).items().for_each(|container| user_and_mounts(container, spec, findings));
+            status
+                .field(list)
+                .items()
+                .for_each(|container| user_and_mounts(container, spec, findings));
         }
     })
 }
@@ -123,11 +141,15 @@ fn transitions(
     pod_policy: Option<RestartPolicy>,
     findings: &mut Findings,
 ) {
-    let (statuses, specs) = (by_name(&new, ContainerStatus::NAME), by_name(containers, Container::NAME));
+    let (statuses, specs) =
+        (by_name(&new, ContainerStatus::NAME), by_name(containers, Container::NAME));
     for (index, before) in old.iter().enumerate() {
         let Some(ended) = before.state().terminated().present() else { continue };
-        let is_revived = statuses.get(before.name()).is_some_and(|now| !now.state().terminated().is_present());
-        let restarts = |container: &&Container| may_restart(container, pod_policy, ended.exit_code().unwrap_or(0));
+        let is_revived =
+            statuses.get(before.name()).is_some_and(|now| !now.state().terminated().is_present());
+        let restarts = |container: &&Container| {
+            may_restart(container, pod_policy, ended.exit_code().unwrap_or(0))
+        };
         if is_revived && !specs.get(before.name()).is_some_and(restarts) {
             let message = "may not be transitioned to non-terminated state";
             findings.forbidden(new.at.index(index).child(ContainerStatus::STATE), message);
@@ -145,13 +167,19 @@ fn may_restart(container: &Container, pod_policy: Option<RestartPolicy>, exit_co
             Some(RestartPolicy::Always) => true,
             // A container that a failed probe has stopped is restarted whatever its exit code.
             Some(RestartPolicy::OnFailure) => {
-                exit_code != 0 || container.liveness_probe().is_present() || container.startup_probe().is_present()
+                exit_code != 0
+                    || container.liveness_probe().is_present()
+                    || container.startup_probe().is_present()
             }
             Some(RestartPolicy::Never) | None => false,
         }
 }
 
-fn user_and_mounts(container: Cursor<'_, ContainerStatus>, spec: &PodSpec, findings: &mut Findings) {
+fn user_and_mounts(
+    container: Cursor<'_, ContainerStatus>,
+    spec: &PodSpec,
+    findings: &mut Findings,
+) {
     let user = container.field(ContainerStatus::USER);
     let linux = user.field(ContainerUser::LINUX);
     if spec.os().name() == "windows" {
@@ -160,19 +188,29 @@ fn user_and_mounts(container: Cursor<'_, ContainerStatus>, spec: &PodSpec, findi
         let message = "must be between 0 and 4294967295, inclusive";
         linux.field(LinuxContainerUser::UID).within(0..=i64::from(u32::MAX), message, findings);
         id(linux.field(LinuxContainerUser::GID), findings);
-        linux.field(LinuxContainerUser::SUPPLEMENTAL_GROUPS).items().for_each(|group| id(group, findings));
+        linux
+            .field(LinuxContainerUser::SUPPLEMENTAL_GROUPS)
+            .items()
+            .for_each(|group| id(group, findings));
     }
     for mount in container.field(ContainerStatus::VOLUME_MOUNTS).items() {
         if let Some(image) = mount.volume_status().image().present() {
             let at = mount.at.child(VolumeMountStatus::VOLUME_STATUS);
-            let image = Cursor::<ImageVolumeStatus>::new(image.json(), at.field("imageVolumeStatus"));
-            image.field(ImageVolumeStatus::IMAGE_REF).require("imageRef must not be empty", findings);
+            let image =
+                Cursor::<ImageVolumeStatus>::new(image.json(), at.field("imageVolumeStatus"));
+            image
+                .field(ImageVolumeStatus::IMAGE_REF)
+                .require("imageRef must not be empty", findings);
             image.field(ImageVolumeStatus::IMAGE_REF).max_bytes(IMAGE_REF_BYTES_MAX, findings);
         }
     }
 }
 
-fn volume_health(list: Cursor<'_, ListOf<PodVolumeHealth>>, spec: &PodSpec, findings: &mut Findings) {
+fn volume_health(
+    list: Cursor<'_, ListOf<PodVolumeHealth>>,
+    spec: &PodSpec,
+    findings: &mut Findings,
+) {
     if list.is_empty() {
         return;
     }
@@ -196,11 +234,17 @@ fn addresses(list: Cursor<'_, ListOf<PodIP>>, findings: &mut Findings) {
     if list.len() <= 1 {
         return;
     }
-    if let Some((index, ip)) = list.iter().map(PodIP::ip).enumerate().find(|(_, ip)| ip.parse::<IpAddr>().is_err()) {
-        findings.internal(list.at, &format!("failed to check for dual stack with error:invalid IP[{index}]: {ip}"));
+    if let Some((index, ip)) =
+        list.iter().map(PodIP::ip).enumerate().find(|(_, ip)| ip.parse::<IpAddr>().is_err())
+    {
+        findings.internal(
+            list.at,
+            &format!("failed to check for dual stack with error:invalid IP[{index}]: {ip}"),
+        );
         return list.invalid(ONE_EACH, findings);
     }
-    let families = |v6: bool| list.iter().filter(|address| address.ip().contains(':') == v6).count();
+    let families =
+        |v6: bool| list.iter().filter(|address| address.ip().contains(':') == v6).count();
     if families(true) > 1 || families(false) > 1 {
         list.invalid(ONE_EACH, findings);
     }
@@ -233,7 +277,10 @@ mod tests {
                 json!({"spec": {"restartPolicy": policy, "containers": [{"name": "c"}]},
                        "status": {"qosClass": "BestEffort", "containerStatuses": [{"name": "c", "state": state}]}})
             };
-            let found = validate(&pod(json!({"running": {}})), &pod(json!({"terminated": {"exitCode": code}})));
+            let found = validate(
+                &pod(json!({"running": {}})),
+                &pod(json!({"terminated": {"exitCode": code}})),
+            );
             assert_eq!(found.len(), expected, "{policy} {code}");
         };
         check("Always", 0, 0);
@@ -245,7 +292,11 @@ mod tests {
     #[test]
     fn addresses_agree_with_each_other() {
         let check = |status: Value, expected: usize| {
-            assert_eq!(validate(&json!({"status": status}), &json!({"status": {}})).len(), expected, "{status}");
+            assert_eq!(
+                validate(&json!({"status": status}), &json!({"status": {}})).len(),
+                expected,
+                "{status}"
+            );
         };
         check(json!({"podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.1"}]}), 0);
         check(json!({"podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.2"}]}), 1);

@@ -22,8 +22,16 @@ fn a_toleration_matches_by_key_effect_and_operator() {
         (json!({"operator": "Lt", "key": "k", "value": "many"}), false),
         (json!({"operator": "Unknown", "key": "k", "value": "5"}), false),
     ] {
-        assert_eq!(core::Toleration::of(&toleration).tolerates(core::Taint::of(&taint)), expected, "{toleration}");
+        assert_eq!(
+            core::Toleration::of(&toleration).tolerates(core::Taint::of(&taint)),
+            expected,
+            "{toleration}"
+        );
         let of_device = resource::DeviceToleration::of(&toleration);
-        assert_eq!(of_device.tolerates(resource::DeviceTaint::of(&taint)), expected, "{toleration}");
+        assert_eq!(
+            of_device.tolerates(resource::DeviceTaint::of(&taint)),
+            expected,
+            "{toleration}"
+        );
     }
 }

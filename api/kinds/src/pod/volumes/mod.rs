@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::Value;
 use api_types::core::{
-    CSIVolumeSource, ClusterTrustBundleProjection, ConfigMapProjection, ConfigMapVolumeSource, Container,
-    DownwardAPIVolumeFile, DownwardAPIVolumeSource, EmptyDirVolumeSource, EnvVar, EnvVarSource, EphemeralVolumeSource,
-    FileKeySelector, GitRepoVolumeSource, ImageVolumeSource, KeyToPath, LocalObjectReference,
-    PersistentVolumeClaimTemplate, PersistentVolumeClaimVolumeSource, PodCertificateProjection, PodSpec,
-    ProjectedVolumeSource, SecretVolumeSource, ServiceAccountTokenProjection, Volume, VolumeProjection,
+    CSIVolumeSource, ClusterTrustBundleProjection, ConfigMapProjection, ConfigMapVolumeSource,
+    Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EmptyDirVolumeSource, EnvVar,
+    EnvVarSource, EphemeralVolumeSource, FileKeySelector, GitRepoVolumeSource, ImageVolumeSource,
+    KeyToPath, LocalObjectReference, PersistentVolumeClaimTemplate,
+    PersistentVolumeClaimVolumeSource, PodCertificateProjection, PodSpec, ProjectedVolumeSource,
+    SecretVolumeSource, ServiceAccountTokenProjection, Volume, VolumeProjection,
 };
 use api_types::meta::ObjectMeta;
 use api_types::{Field, ListOf, MapOf, View};
@@ -29,7 +30,8 @@ use crate::{meta, selector, storage};
 /// The sound volumes of a pod, by name.
 pub(super) type Volumes<'a> = BTreeMap<&'a str, &'a Volume>;
 
-const KEY_TYPES: &[&str] = &["RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"];
+const KEY_TYPES: &[&str] =
+    &["RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"];
 
 const SOURCES: &[Source<Volume>] = sources::table!(Volume {
     EMPTY_DIR => empty_dir,
@@ -87,7 +89,8 @@ pub(super) fn validate<'a>(
             findings.extend(found.done());
         }
         let claim = volume.field(Volume::PERSISTENT_VOLUME_CLAIM);
-        let made_for = claim.claim_name().strip_prefix(pod_name).and_then(|rest| rest.strip_prefix('-'));
+        let made_for =
+            claim.claim_name().strip_prefix(pod_name).and_then(|rest| rest.strip_prefix('-'));
         if !pod_name.is_empty() && made_for.is_some_and(|name| ephemeral.contains(name)) {
             let message = "must not reference a PVC that gets created for an ephemeral volume";
             claim.field(PersistentVolumeClaimVolumeSource::CLAIM_NAME).invalid(message, findings);
@@ -130,7 +133,10 @@ fn csi(source: Cursor<'_, CSIVolumeSource>, findings: &mut Findings) {
         && secret.field(LocalObjectReference::NAME).require("", findings)
     {
         // Kubernetes leaves the reference out of this path.
-        secret.shown_at(source.at).field(LocalObjectReference::NAME).name(names::dns1123_subdomain, findings);
+        secret
+            .shown_at(source.at)
+            .field(LocalObjectReference::NAME)
+            .name(names::dns1123_subdomain, findings);
     }
 }
 
@@ -178,11 +184,18 @@ fn downward_api(source: Cursor<'_, DownwardAPIVolumeSource>, findings: &mut Find
 fn downward_file(file: &DownwardAPIVolumeFile, at: Path<'_>, findings: &mut Findings) {
     let file = Cursor::<DownwardAPIVolumeFile>::new(file.json(), at);
     local_path(file.field(DownwardAPIVolumeFile::PATH), findings);
-    match (file.find(DownwardAPIVolumeFile::FIELD_REF), file.find(DownwardAPIVolumeFile::RESOURCE_FIELD_REF)) {
+    match (
+        file.find(DownwardAPIVolumeFile::FIELD_REF),
+        file.find(DownwardAPIVolumeFile::RESOURCE_FIELD_REF),
+    ) {
         (Some(field), resource) => {
             field_ref(field, FILE_FIELDS, findings);
             if resource.is_some() {
-                findings.invalid(at, "resource", "fieldRef and resourceFieldRef can not be specified simultaneously");
+                findings.invalid(
+                    at,
+                    "resource",
+                    "fieldRef and resourceFieldRef can not be specified simultaneously",
+                );
             }
         }
         (None, Some(resource)) => resource_ref(resource, true, findings),
@@ -220,7 +233,8 @@ fn projected(volume: Cursor<'_, ProjectedVolumeSource>, findings: &mut Findings)
             (VolumeProjection::CONFIG_MAP.untyped(), view.config_map()),
         ] {
             if keys.is_present() {
-                let projection = Cursor::<ConfigMapProjection>::new(keys.json(), source.at.child(field));
+                let projection =
+                    Cursor::<ConfigMapProjection>::new(keys.json(), source.at.child(field));
                 projection.field(ConfigMapProjection::NAME).require("", findings);
                 keys_to_paths(projection.field(ConfigMapProjection::ITEMS), findings);
                 keys.items().iter().for_each(|item| take(item.path(), keys.name(), findings));
@@ -243,7 +257,8 @@ fn projected(volume: Cursor<'_, ProjectedVolumeSource>, findings: &mut Findings)
                 take(path, path, findings);
             }
         }
-        if MapOf::<Value>::of(source.value).iter().filter(|(_, value)| !value.is_null()).count() > 1 {
+        if MapOf::<Value>::of(source.value).iter().filter(|(_, value)| !value.is_null()).count() > 1
+        {
             source.forbid("may not specify more than 1 volume type per source", findings);
         }
     }
@@ -258,17 +273,27 @@ const CERTIFICATE_FILES: [Field<PodCertificateProjection, String>; 3] = [
 fn pod_certificate(projection: Cursor<'_, PodCertificateProjection>, findings: &mut Findings) {
     pod_request::validate_projection(projection, findings);
     id(projection.field(PodCertificateProjection::USER), findings);
-    findings.one_of(projection.at.child(PodCertificateProjection::KEY_TYPE), projection.key_type(), KEY_TYPES);
+    findings.one_of(
+        projection.at.child(PodCertificateProjection::KEY_TYPE),
+        projection.key_type(),
+        KEY_TYPES,
+    );
     let files = CERTIFICATE_FILES.map(|file| projection.field(file));
     if files.iter().all(Cursor::is_blank) {
-        findings
-            .required(projection.at, "specify at least one of credentialBundlePath, keyPath, and certificateChainPath");
+        findings.required(
+            projection.at,
+            "specify at least one of credentialBundlePath, keyPath, and certificateChainPath",
+        );
     }
     files.into_iter().filter(|file| !file.is_blank()).for_each(|file| local_path(file, findings));
 }
 
 /// Findings about the token's path name the volume.
-fn token(token: Cursor<'_, ServiceAccountTokenProjection>, volume: Path<'_>, findings: &mut Findings) {
+fn token(
+    token: Cursor<'_, ServiceAccountTokenProjection>,
+    volume: Path<'_>,
+    findings: &mut Findings,
+) {
     let lifetime = token.field(ServiceAccountTokenProjection::EXPIRATION_SECONDS);
     lifetime.require("", findings);
     lifetime.within(600.., "may not specify a duration less than 10 minutes", findings);
@@ -279,11 +304,20 @@ fn token(token: Cursor<'_, ServiceAccountTokenProjection>, volume: Path<'_>, fin
 
 fn bundle_projection(bundle: Cursor<'_, ClusterTrustBundleProjection>, findings: &mut Findings) {
     let labels = bundle.field(ClusterTrustBundleProjection::LABEL_SELECTOR);
-    match (bundle.find(ClusterTrustBundleProjection::NAME), bundle.find(ClusterTrustBundleProjection::SIGNER_NAME)) {
-        (Some(_), Some(_)) => bundle.invalid("only one of name and signerName may be used", findings),
+    match (
+        bundle.find(ClusterTrustBundleProjection::NAME),
+        bundle.find(ClusterTrustBundleProjection::SIGNER_NAME),
+    ) {
+        (Some(_), Some(_)) => {
+            bundle.invalid("only one of name and signerName may be used", findings)
+        }
         (Some(name), None) => {
             name.require("must be a valid object name", findings);
-            let signer = name.text().rsplit_once(':').map(|(signer, _)| signer.replace(':', "/")).unwrap_or_default();
+            let signer = name
+                .text()
+                .rsplit_once(':')
+                .map(|(signer, _)| signer.replace(':', "/"))
+                .unwrap_or_default();
             for fault in trust_bundle::name_faults(name.text(), &signer) {
                 name.invalid(&format!("not a valid clustertrustbundlename: {fault}"), findings);
             }
@@ -309,14 +343,18 @@ fn ephemeral(source: Cursor<'_, EphemeralVolumeSource>, findings: &mut Findings)
         meta::validate_annotations(metadata.field(ObjectMeta::ANNOTATIONS), findings);
         meta::validate_labels(metadata.field(ObjectMeta::LABELS), findings);
         for (name, value) in MapOf::<Value>::of(metadata.value).iter() {
-            let is_allowed = [ObjectMeta::ANNOTATIONS.name(), ObjectMeta::LABELS.name()].contains(&name);
+            let is_allowed =
+                [ObjectMeta::ANNOTATIONS.name(), ObjectMeta::LABELS.name()].contains(&name);
             if !is_allowed && !value.is_null() {
                 // Kubernetes derives the path from the name of its Go field.
                 let shown = if name == ObjectMeta::UID.name() { "uID" } else { name };
                 findings.forbidden(metadata.at.field(shown), "cannot be set");
             }
         }
-        storage::claim::validate_claim_spec(template.field(PersistentVolumeClaimTemplate::SPEC), findings);
+        storage::claim::validate_claim_spec(
+            template.field(PersistentVolumeClaimTemplate::SPEC),
+            findings,
+        );
     }
 }
 
@@ -338,7 +376,10 @@ pub(super) fn file_keys(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
             let from = variable.field(EnvVar::VALUE_FROM);
             let Some(reference) = from.find(EnvVarSource::FILE_KEY_REF) else { continue };
             let name = reference.field(FileKeySelector::VOLUME_NAME);
-            match volumes.get_or_insert_with(|| by_name(spec.volumes(), Volume::NAME)).get(name.text()) {
+            match volumes
+                .get_or_insert_with(|| by_name(spec.volumes(), Volume::NAME))
+                .get(name.text())
+            {
                 None => findings.not_found(name.at, name.text()),
                 Some(volume) if !volume.has(Volume::EMPTY_DIR) => {
                     name.invalid("referenced volume must be of type emptyDir", findings);
@@ -355,7 +396,8 @@ pub(super) fn tokens_need_account(spec: Cursor<'_, PodSpec>, findings: &mut Find
         return;
     }
     for volume in spec.field(PodSpec::VOLUMES).items() {
-        for source in volume.field(Volume::PROJECTED).field(ProjectedVolumeSource::SOURCES).items() {
+        for source in volume.field(Volume::PROJECTED).field(ProjectedVolumeSource::SOURCES).items()
+        {
             let token = source.field(VolumeProjection::SERVICE_ACCOUNT_TOKEN);
             token.forbid("must not be specified when serviceAccountName is not set", findings);
         }

@@ -11,14 +11,20 @@ use crate::validation::Cursor;
 use crate::validation::paths::{no_backsteps, relative_path};
 
 /// Findings about a container's `volumeMounts` and `volumeDevices`.
-pub(crate) fn validate(container: Cursor<'_, Container>, volumes: &Volumes<'_>, findings: &mut Findings) {
-    let (mounts, devices) = (container.field(Container::VOLUME_MOUNTS), container.field(Container::VOLUME_DEVICES));
+pub(crate) fn validate(
+    container: Cursor<'_, Container>,
+    volumes: &Volumes<'_>,
+    findings: &mut Findings,
+) {
+    let (mounts, devices) =
+        (container.field(Container::VOLUME_MOUNTS), container.field(Container::VOLUME_DEVICES));
     let device_names: BTreeSet<&str> = devices.iter().map(VolumeDevice::name).collect();
     let device_paths: BTreeSet<&str> = devices.iter().map(VolumeDevice::device_path).collect();
     let mut targets = BTreeSet::new();
     for mount in mounts.items() {
         let (name, at_name) = (mount.read().name(), mount.at.child(VolumeMount::NAME));
-        let (target, at_target) = (mount.read().mount_path(), mount.at.child(VolumeMount::MOUNT_PATH));
+        let (target, at_target) =
+            (mount.read().mount_path(), mount.at.child(VolumeMount::MOUNT_PATH));
         if name.is_empty() {
             findings.required(at_name, "");
         }
@@ -35,11 +41,16 @@ pub(crate) fn validate(container: Cursor<'_, Container>, volumes: &Volumes<'_>, 
             findings.invalid(at_name, name, "must not already exist in volumeDevices");
         }
         if device_paths.contains(target) {
-            findings.invalid(at_target, target, "must not already exist as a path in volumeDevices");
+            findings.invalid(
+                at_target,
+                target,
+                "must not already exist as a path in volumeDevices",
+            );
         }
         // These findings name the field without the index of its mount.
         let unindexed = mount.shown_at(mounts.at);
-        let (path, expression) = (unindexed.field(VolumeMount::SUB_PATH), unindexed.field(VolumeMount::SUB_PATH_EXPR));
+        let (path, expression) =
+            (unindexed.field(VolumeMount::SUB_PATH), unindexed.field(VolumeMount::SUB_PATH_EXPR));
         if !path.is_blank() {
             relative_path(path, findings);
         }
@@ -53,7 +64,9 @@ pub(crate) fn validate(container: Cursor<'_, Container>, volumes: &Volumes<'_>, 
         }
         propagation(unindexed, &container, findings);
         if let Some(options) = mount.find(VolumeMount::BIND_MOUNT_OPTIONS) {
-            options.items().for_each(|option| option.supported(&["nodev", "noexec", "nosuid"], findings));
+            options
+                .items()
+                .for_each(|option| option.supported(&["nodev", "noexec", "nosuid"], findings));
             options.unique(findings);
             if volumes.get(name).is_some_and(|volume| volume.has(Volume::IMAGE)) {
                 options.invalid("bindMountOptions may not be used with image volumes", findings);
@@ -61,7 +74,13 @@ pub(crate) fn validate(container: Cursor<'_, Container>, volumes: &Volumes<'_>, 
         }
     }
     if !devices.is_empty() {
-        validate_devices(devices, &mounts.iter().map(VolumeMount::name).collect(), &targets, volumes, findings);
+        validate_devices(
+            devices,
+            &mounts.iter().map(VolumeMount::name).collect(),
+            &targets,
+            volumes,
+            findings,
+        );
     }
 }
 
@@ -71,7 +90,10 @@ fn propagation(mount: Cursor<'_, VolumeMount>, container: &Container, findings: 
     if propagation.read() == Some(MountPropagationMode::Bidirectional)
         && container.security_context().privileged() != Some(true)
     {
-        propagation.forbid("Bidirectional mount propagation is available only to privileged containers", findings);
+        propagation.forbid(
+            "Bidirectional mount propagation is available only to privileged containers",
+            findings,
+        );
     }
     let recursive = mount.field(VolumeMount::RECURSIVE_READ_ONLY);
     match recursive.text() {
@@ -82,7 +104,10 @@ fn propagation(mount: Cursor<'_, VolumeMount>, container: &Container, findings: 
                 recursive.forbid("may only be specified when readOnly is true", findings);
             }
             if propagation.is_set() && propagation.read() != Some(MountPropagationMode::None) {
-                recursive.forbid("may only be specified when mountPropagation is None or not specified", findings);
+                recursive.forbid(
+                    "may only be specified when mountPropagation is None or not specified",
+                    findings,
+                );
             }
         }
         other => findings.unsupported(recursive.at, other, &["Disabled", "Enabled", "IfPossible"]),
@@ -99,7 +124,8 @@ fn validate_devices(
     let (mut names, mut paths) = (BTreeSet::new(), BTreeSet::new());
     for device in devices.items() {
         let (name, at_name) = (device.read().name(), device.at.child(VolumeDevice::NAME));
-        let (path, at_path) = (device.read().device_path(), device.at.child(VolumeDevice::DEVICE_PATH));
+        let (path, at_path) =
+            (device.read().device_path(), device.at.child(VolumeDevice::DEVICE_PATH));
         if name.is_empty() {
             findings.required(at_name, "");
         }
@@ -108,7 +134,10 @@ fn validate_devices(
         }
         match volumes.get(name) {
             None => findings.not_found(at_name, name),
-            Some(volume) if !volume.has(Volume::PERSISTENT_VOLUME_CLAIM) && !volume.has(Volume::EPHEMERAL) => {
+            Some(volume)
+                if !volume.has(Volume::PERSISTENT_VOLUME_CLAIM)
+                    && !volume.has(Volume::EPHEMERAL) =>
+            {
                 let message = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
                 findings.invalid(at_name, name, message);
             }

@@ -108,8 +108,9 @@ impl GroupVersionKind {
     /// The type of what is sent to a resource or its subresource.
     pub(super) fn of(resource: &Kind, subresource: &str) -> Self {
         let found = resource.subresources.iter().find(|known| known.name == subresource);
-        let (group, version) =
-            found.and_then(|found| found.group_version).unwrap_or((resource.group, resource.version));
+        let (group, version) = found
+            .and_then(|found| found.group_version)
+            .unwrap_or((resource.group, resource.version));
         Self { group, version, kind: found.map_or(resource.kind, |found| found.kind) }
     }
 }
@@ -119,7 +120,11 @@ impl<'a> RequestAttributes<'a> {
     pub(super) fn new(request: &Request<'a>, version: &Kind) -> Self {
         let Request { context, subresource, .. } = *request;
         let name = if request.is_name_generated { "" } else { request.name };
-        let resource = |of: &Kind| GroupVersionResource { group: of.group, version: of.version, resource: of.plural };
+        let resource = |of: &Kind| GroupVersionResource {
+            group: of.group,
+            version: of.version,
+            resource: of.plural,
+        };
         Self {
             kind: GroupVersionKind::of(version, subresource),
             resource: resource(version),

@@ -26,9 +26,10 @@ pub(super) type Source = (&'static str, &'static str);
 impl Phase {
     pub(super) fn webhooks(self) -> Source {
         match self {
-            Self::Mutating => {
-                ("MutatingAdmissionWebhook", "/registry/admissionregistration.k8s.io/mutatingwebhookconfigurations/")
-            }
+            Self::Mutating => (
+                "MutatingAdmissionWebhook",
+                "/registry/admissionregistration.k8s.io/mutatingwebhookconfigurations/",
+            ),
             Self::Validating => (
                 "ValidatingAdmissionWebhook",
                 "/registry/admissionregistration.k8s.io/validatingwebhookconfigurations/",
@@ -38,9 +39,10 @@ impl Phase {
 
     pub(super) fn bindings(self) -> Source {
         match self {
-            Self::Mutating => {
-                ("MutatingAdmissionPolicy", "/registry/admissionregistration.k8s.io/mutatingadmissionpolicybindings/")
-            }
+            Self::Mutating => (
+                "MutatingAdmissionPolicy",
+                "/registry/admissionregistration.k8s.io/mutatingadmissionpolicybindings/",
+            ),
             Self::Validating => (
                 "ValidatingAdmissionPolicy",
                 "/registry/admissionregistration.k8s.io/validatingadmissionpolicybindings/",
@@ -79,7 +81,11 @@ impl<'a> Attempt<'a> {
     }
 
     /// The client gets warnings with a refusal too.
-    pub(super) fn end(self, verdict: Result<(), Status>, warnings: &mut Vec<String>) -> Result<(), Status> {
+    pub(super) fn end(
+        self,
+        verdict: Result<(), Status>,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), Status> {
         warnings.append(&mut self.warnings.into_inner());
         verdict.map_err(|refusal| refusal.with_warnings(std::mem::take(warnings)))
     }
@@ -94,9 +100,16 @@ impl<'a> Attempt<'a> {
         (plugin, prefix): Source,
         compile: fn(&Value) -> T,
     ) -> impl Iterator<Item = &T> {
-        let entries =
-            self.api.config.admission.is_enabled(plugin).then(|| self.snapshot.range(prefix.as_bytes(), None));
-        entries.into_iter().flatten().filter_map(move |entry| resident(entry, || compile(&parse(entry))))
+        let entries = self
+            .api
+            .config
+            .admission
+            .is_enabled(plugin)
+            .then(|| self.snapshot.range(prefix.as_bytes(), None));
+        entries
+            .into_iter()
+            .flatten()
+            .filter_map(move |entry| resident(entry, || compile(&parse(entry))))
     }
 
     /// The Namespace of the request; null without one.

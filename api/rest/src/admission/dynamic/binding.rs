@@ -40,7 +40,11 @@ pub(super) struct BoundPolicy<'a> {
 
 /// The policies and bindings whose rules match, by their names. A binding without its policy is ignored.
 pub(super) fn matching<'a>(attempt: &'a Attempt<'a>) -> Vec<BoundPolicy<'a>> {
-    let kind = if attempt.phase == Phase::Mutating { &MUTATING_ADMISSION_POLICY } else { &VALIDATING_ADMISSION_POLICY };
+    let kind = if attempt.phase == Phase::Mutating {
+        &MUTATING_ADMISSION_POLICY
+    } else {
+        &VALIDATING_ADMISSION_POLICY
+    };
     let bindings = attempt.compiled(attempt.phase.bindings(), |object| {
         let binding = ValidatingAdmissionPolicyBinding::of(object);
         Binding {
@@ -49,38 +53,62 @@ pub(super) fn matching<'a>(attempt: &'a Attempt<'a>) -> Vec<BoundPolicy<'a>> {
             matcher: Matcher::of_resources(binding.spec().match_resources()),
         }
     });
-    let bound = bindings.filter(|binding| binding.matcher.version(attempt.request).is_some()).filter_map(|binding| {
-        let entry = attempt.snapshot.get(kind.key("", binding.spec.policy_name()).as_bytes())?;
-        let policy = resident(entry, || Policy::compile(&parse(entry), Type::Dyn, &mut Compiler::new(Type::Dyn)))?;
-        Some(BoundPolicy { attempt, policy, binding, version: policy.matcher.version(attempt.request)? })
-    });
+    let bound = bindings
+        .filter(|binding| binding.matcher.version(attempt.request).is_some())
+        .filter_map(|binding| {
+            let entry =
+                attempt.snapshot.get(kind.key("", binding.spec.policy_name()).as_bytes())?;
+            let policy = resident(entry, || {
+                Policy::compile(&parse(entry), Type::Dyn, &mut Compiler::new(Type::Dyn))
+            })?;
+            Some(BoundPolicy {
+                attempt,
+                policy,
+                binding,
+                version: policy.matcher.version(attempt.request)?,
+            })
+        });
     let mut bound: Vec<_> = bound.collect();
     bound.sort_by_key(|bound| &bound.policy.name);
     bound
 }
 
 /// The kind that a `paramKind` names.
-pub(super) fn find_kind(snapshot: &Snapshot, named: &ParamKind) -> Option<(&'static Kind, Option<CustomVersion>)> {
+pub(super) fn find_kind(
+    snapshot: &Snapshot,
+    named: &ParamKind,
+) -> Option<(&'static Kind, Option<CustomVersion>)> {
     let (api_version, name) = (named.api_version(), named.kind());
     if let Some(kind) = registry::by_kind(api_version, name) {
         return Some((kind, None));
     }
-    let is_named = |version: &CustomVersion| version.kind().kind == name && version.kind().api_version() == api_version;
-    let version = custom::all(snapshot).iter().flat_map(|resource| resource.served()).find(is_named)?;
+    let is_named = |version: &CustomVersion| {
+        version.kind().kind == name && version.kind().api_version() == api_version
+    };
+    let version =
+        custom::all(snapshot).iter().flat_map(|resource| resource.served()).find(is_named)?;
     Some((version.kind(), Some(version)))
 }
 
 impl<'a> BoundPolicy<'a> {
     /// The request, and the parameters to run with; `None` when the policy does not apply.
-    pub(super) async fn prepare(self, object: &Value) -> Result<Option<(Review<'a>, Vec<Value>)>, Status> {
-        if !self.policy.matcher.selects(self.attempt, object) || !self.binding.matcher.selects(self.attempt, object) {
+    pub(super) async fn prepare(
+        self,
+        object: &Value,
+    ) -> Result<Option<(Review<'a>, Vec<Value>)>, Status> {
+        if !self.policy.matcher.selects(self.attempt, object)
+            || !self.binding.matcher.selects(self.attempt, object)
+        {
             return Ok(None);
         }
-        let review = Review::new(self.attempt, self.version, object).await.map_err(|status| status.message);
+        let review =
+            Review::new(self.attempt, self.version, object).await.map_err(|status| status.message);
         match (review, self.params().await) {
             (Ok(review), Ok(params)) => Ok(Some((review, params))),
             _ if self.policy.ignores_failure => Ok(None),
-            (Err(why), _) | (_, Err(why)) => Err(self.denial("", &format!("failed to configure binding: {why}"))),
+            (Err(why), _) | (_, Err(why)) => {
+                Err(self.denial("", &format!("failed to configure binding: {why}")))
+            }
         }
     }
 
@@ -91,25 +119,37 @@ impl<'a> BoundPolicy<'a> {
             return Ok(vec![Value::Null]);
         }
         let (kind, custom) = find_kind(snapshot, named).ok_or_else(|| {
-            format!("failed to find resource referenced by paramKind: '{}, Kind={}'", named.api_version(), named.kind())
+            format!(
+                "failed to find resource referenced by paramKind: '{}, Kind={}'",
+                named.api_version(),
+                named.kind()
+            )
         })?;
         let key = kind.key(self.param_namespace(kind, reference.namespace())?, reference.name());
-        let mut params: Vec<Value> =
-            match reference.selector().present().map(|selector| Selector::from_object(selector.json())) {
-                Some(selector) => {
-                    let all = snapshot.range(key.as_bytes(), None).map(|entry| decoded(entry));
-                    all.filter(|param| {
-                        selector.matches_json(PartialObjectMetadata::of(param).metadata().labels().json())
-                    })
-                    .collect()
-                }
-                None => snapshot.get(key.as_bytes()).map(|entry| decoded(entry)).into_iter().collect(),
-            };
+        let mut params: Vec<Value> = match reference
+            .selector()
+            .present()
+            .map(|selector| Selector::from_object(selector.json()))
+        {
+            Some(selector) => {
+                let all = snapshot.range(key.as_bytes(), None).map(|entry| decoded(entry));
+                all.filter(|param| {
+                    selector
+                        .matches_json(PartialObjectMetadata::of(param).metadata().labels().json())
+                })
+                .collect()
+            }
+            None => snapshot.get(key.as_bytes()).map(|entry| decoded(entry)).into_iter().collect(),
+        };
         if params.is_empty() && reference.parameter_not_found_action() != "Allow" {
-            return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned());
+            return Err(
+                "no params found for policy binding with `Deny` parameterNotFoundAction".to_owned()
+            );
         }
         if let Some(version) = custom {
-            custom::convert(self.attempt.api, &version, &mut params).await.map_err(|status| status.message)?;
+            custom::convert(self.attempt.api, &version, &mut params)
+                .await
+                .map_err(|status| status.message)?;
         } else if let Some(conversion) = &kind.stored_as {
             params.iter_mut().for_each(conversion.from_storage);
         }
@@ -119,21 +159,33 @@ impl<'a> BoundPolicy<'a> {
     fn param_namespace(self, kind: &Kind, named: &'a str) -> Result<&'a str, &'static str> {
         match (kind.namespaced(), named, self.attempt.request.context.namespace.as_str()) {
             (false, "", _) => Ok(""),
-            (false, ..) => Err("paramRef.namespace must not be provided for a cluster-scoped `paramKind`"),
-            (true, "", "") => {
-                Err("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources")
+            (false, ..) => {
+                Err("paramRef.namespace must not be provided for a cluster-scoped `paramKind`")
             }
+            (true, "", "") => Err(
+                "cannot use namespaced paramRef in policy binding that matches cluster-scoped resources",
+            ),
             (true, "", namespace) | (true, namespace, _) => Ok(namespace),
         }
     }
 
     /// The refusal of the request. Without a reason it is `Invalid`.
     pub(super) fn denial(self, reason: &str, why: &str) -> Status {
-        let subject = if self.attempt.phase == Phase::Mutating { "policy" } else { "ValidatingAdmissionPolicy" };
-        let message =
-            format!("{subject} '{}' with binding '{}' denied request: {why}", self.policy.name, self.binding.name);
-        let mut status = Status::forbidden(self.attempt.request.context.kind, self.attempt.request.name, &message)
-            .cause("", &message, "");
+        let subject = if self.attempt.phase == Phase::Mutating {
+            "policy"
+        } else {
+            "ValidatingAdmissionPolicy"
+        };
+        let message = format!(
+            "{subject} '{}' with binding '{}' denied request: {why}",
+            self.policy.name, self.binding.name
+        );
+        let mut status = Status::forbidden(
+            self.attempt.request.context.kind,
+            self.attempt.request.name,
+            &message,
+        )
+        .cause("", &message, "");
         (status.code, status.reason) = match reason {
             "Unauthorized" => (401, StatusReason::Unauthorized),
             "Forbidden" => (403, StatusReason::Forbidden),

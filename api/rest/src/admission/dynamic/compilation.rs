@@ -29,11 +29,15 @@ pub(crate) fn validate_expressions(kind: &Kind, object: &Value, old: Option<&Val
         "MutatingAdmissionPolicy" | "ValidatingAdmissionPolicy" => {
             checker.report(|compiler| Policy::compile(object, Type::Dyn, compiler))
         }
-        "DeviceClass" => checker.selectors(DeviceClass::of(object).spec().selectors(), spec, &checker.stored()),
+        "DeviceClass" => {
+            checker.selectors(DeviceClass::of(object).spec().selectors(), spec, &checker.stored())
+        }
         // Its spec is immutable, and Kubernetes says no more about a change.
         "ResourceClaim" if old.is_some() => {}
         "ResourceClaim" => checker.claim(ResourceClaim::of(object).spec(), spec),
-        "ResourceClaimTemplate" => checker.claim(ResourceClaimTemplate::of(object).spec().spec(), spec.field("spec")),
+        "ResourceClaimTemplate" => {
+            checker.claim(ResourceClaimTemplate::of(object).spec().spec(), spec.field("spec"))
+        }
         _ => {}
     }
     checker.findings.done()
@@ -84,17 +88,28 @@ impl Checker<'_> {
             let at = requests.index(index);
             self.selectors(request.exactly().selectors(), at.field("exactly"), &stored);
             for (index, alternative) in request.first_available().iter().enumerate() {
-                self.selectors(alternative.selectors(), at.field("firstAvailable").index(index), &stored);
+                self.selectors(
+                    alternative.selectors(),
+                    at.field("firstAvailable").index(index),
+                    &stored,
+                );
             }
         }
     }
 
     /// `parent` is the place of the struct that has the selectors.
-    fn selectors(&mut self, selectors: &[resource::DeviceSelector], parent: Path<'_>, stored: &BTreeSet<Text>) {
+    fn selectors(
+        &mut self,
+        selectors: &[resource::DeviceSelector],
+        parent: Path<'_>,
+        stored: &BTreeSet<Text>,
+    ) {
         let list = parent.field("selectors");
         for (index, selector) in selectors.iter().enumerate() {
             let source = selector.cel().text(CELDeviceSelector::EXPRESSION);
-            let is_new = |source: &&str| source.len() <= SELECTOR_BYTES_MAX && !stored.contains(source.trim());
+            let is_new = |source: &&str| {
+                source.len() <= SELECTOR_BYTES_MAX && !stored.contains(source.trim())
+            };
             let Some(source) = source.filter(is_new) else { continue };
             let item = list.index(index);
             let at = item.field("cel.expression");
@@ -123,9 +138,14 @@ mod tests {
             json!({"expression": "true", "messageExpression": "authorizer.path('/').check('get').reason()"}),
         ] {
             let policy = json!({"spec": {"validations": [validation]}});
-            let faults = |old| validate_expressions(&VALIDATING_ADMISSION_POLICY, &policy, old).len();
+            let faults =
+                |old| validate_expressions(&VALIDATING_ADMISSION_POLICY, &policy, old).len();
             let other = json!({"spec": {"validations": [{"expression": "true"}]}});
-            assert_eq!([faults(None), faults(Some(&other)), faults(Some(&policy))], [1, 1, 0], "{policy}");
+            assert_eq!(
+                [faults(None), faults(Some(&other)), faults(Some(&policy))],
+                [1, 1, 0],
+                "{policy}"
+            );
         }
     }
 }

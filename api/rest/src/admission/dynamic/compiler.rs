@@ -50,8 +50,12 @@ impl Compiler {
     /// The environment of a new expression in a field, whose result is of a type.
     fn strict_env(&self, field: &str, result: &Type) -> Env {
         let is_mutation = matches!(result, Type::List(..) | Type::Opaque(_));
-        let env =
-            self.env.clone().strict().with_constructors(is_mutation).variable("namespaceObject", namespace_type());
+        let env = self
+            .env
+            .clone()
+            .strict()
+            .with_constructors(is_mutation)
+            .variable("namespaceObject", namespace_type());
         if field == "messageExpression" { env.without("authorizer") } else { env }
     }
 
@@ -75,8 +79,9 @@ impl Compiler {
         };
         // A stored variable keeps its strict type if it has one: new expressions may rely on it.
         let program = match &self.stored {
-            Some(stored) => compile(&self.strict_env(field.name(), &types[0]))
-                .or_else(|error| if stored.contains(&source) { compile(&self.env) } else { Err(error) }),
+            Some(stored) => compile(&self.strict_env(field.name(), &types[0])).or_else(|error| {
+                if stored.contains(&source) { compile(&self.env) } else { Err(error) }
+            }),
             None => compile(&self.env),
         };
         if let Err(error) = &program {
@@ -127,7 +132,8 @@ fn result_mismatch(expected: &[Type], found: &Type) -> CompileError {
 
 fn namespace_type() -> Type {
     let strings = |names: &'static [&str]| names.iter().map(|name| (*name, Type::String));
-    let (labels, finalizers) = (Type::map(Type::String, Type::String), ("finalizers", Type::list(Type::String)));
+    let (labels, finalizers) =
+        (Type::map(Type::String, Type::String), ("finalizers", Type::list(Type::String)));
     let others = [
         ("labels", labels.clone()),
         ("annotations", labels),
@@ -137,13 +143,21 @@ fn namespace_type() -> Type {
         ("generation", Type::Int),
         finalizers.clone(),
     ];
-    let metadata = strings(&["name", "generateName", "namespace", "UID", "resourceVersion"]).chain(others);
-    let condition = strings(&["type", "status", "reason", "message"]).chain([("lastTransitionTime", Type::Timestamp)]);
+    let metadata =
+        strings(&["name", "generateName", "namespace", "UID", "resourceVersion"]).chain(others);
+    let condition = strings(&["type", "status", "reason", "message"])
+        .chain([("lastTransitionTime", Type::Timestamp)]);
     let conditions = Type::list(Type::object("kubernetes.NamespaceCondition", condition));
     let parts = [
         ("metadata", Type::object("kubernetes.NamespaceMetadata", metadata)),
         ("spec", Type::object("kubernetes.NamespaceSpec", [finalizers])),
-        ("status", Type::object("kubernetes.NamespaceStatus", [("conditions", conditions), ("phase", Type::String)])),
+        (
+            "status",
+            Type::object(
+                "kubernetes.NamespaceStatus",
+                [("conditions", conditions), ("phase", Type::String)],
+            ),
+        ),
     ];
     Type::object("kubernetes.Namespace", parts)
 }
@@ -151,19 +165,27 @@ fn namespace_type() -> Type {
 fn request_type() -> Type {
     let strings = |names: &'static [&str]| names.iter().map(|name| (*name, Type::String));
     let kind = Type::object("kubernetes.GroupVersionKind", strings(&["group", "version", "kind"]));
-    let resource = Type::object("kubernetes.GroupVersionResource", strings(&["group", "version", "resource"]));
-    let lists = [("groups", Type::list(Type::String)), ("extra", Type::map(Type::String, Type::list(Type::String)))];
+    let resource =
+        Type::object("kubernetes.GroupVersionResource", strings(&["group", "version", "resource"]));
+    let lists = [
+        ("groups", Type::list(Type::String)),
+        ("extra", Type::map(Type::String, Type::list(Type::String))),
+    ];
     let others = [
         ("kind", kind.clone()),
         ("requestKind", kind),
         ("resource", resource.clone()),
         ("requestResource", resource),
-        ("userInfo", Type::object("kubernetes.UserInfo", strings(&["username", "uid"]).chain(lists))),
+        (
+            "userInfo",
+            Type::object("kubernetes.UserInfo", strings(&["username", "uid"]).chain(lists)),
+        ),
         ("dryRun", Type::Bool),
         ("options", Type::Dyn),
     ];
     Type::object(
         "kubernetes.AdmissionRequest",
-        strings(&["name", "namespace", "operation", "subResource", "requestSubResource"]).chain(others),
+        strings(&["name", "namespace", "operation", "subResource", "requestSubResource"])
+            .chain(others),
     )
 }

@@ -58,8 +58,10 @@ impl<'a> Variables<'a> {
 
     /// Whether all conditions hold. One that is false outweighs the errors of others.
     pub(super) fn all_hold(&self, conditions: &[Expression]) -> Result<bool, String> {
-        let (mut evaluation, mut verdict) =
-            (Evaluation { budget: Budget::new(CONDITIONS_BUDGET), ..self.evaluation(&[]) }, Ok(true));
+        let (mut evaluation, mut verdict) = (
+            Evaluation { budget: Budget::new(CONDITIONS_BUDGET), ..self.evaluation(&[]) },
+            Ok(true),
+        );
         for condition in conditions {
             match evaluation.test(condition) {
                 Ok(false) => return Ok(false),
@@ -72,7 +74,8 @@ impl<'a> Variables<'a> {
 
 /// Whether the object or the parameter is a Secret.
 pub(super) fn has_secret(review: &Review<'_>, params: &Value) -> bool {
-    review.attempt.request.context.kind.sealed || PartialObjectMetadata::of(params).kind() == SECRET.kind
+    review.attempt.request.context.kind.sealed
+        || PartialObjectMetadata::of(params).kind() == SECRET.kind
 }
 
 /// Runs that share a budget and composed variables.
@@ -84,13 +87,17 @@ pub(super) struct Evaluation<'v, 'a> {
 
 impl Evaluation<'_, '_> {
     pub(super) fn run(&mut self, expression: &Expression) -> Result<Value, String> {
-        let program = expression.program.as_ref().map_err(|why| format!("compilation error: {why}"))?;
-        self.activation.eval(program, &mut self.budget).and_then(|result| result.to_json()).map_err(|error| match error
-        {
-            EvalError::BudgetExhausted => error.to_string(),
-            _ if self.has_secret => format!("expression '{}' resulted in error: {REDACTED}", expression.source),
-            _ => format!("expression '{}' resulted in error: {error}", expression.source),
-        })
+        let program =
+            expression.program.as_ref().map_err(|why| format!("compilation error: {why}"))?;
+        self.activation.eval(program, &mut self.budget).and_then(|result| result.to_json()).map_err(
+            |error| match error {
+                EvalError::BudgetExhausted => error.to_string(),
+                _ if self.has_secret => {
+                    format!("expression '{}' resulted in error: {REDACTED}", expression.source)
+                }
+                _ => format!("expression '{}' resulted in error: {error}", expression.source),
+            },
+        )
     }
 
     pub(super) fn test(&mut self, expression: &Expression) -> Result<bool, String> {
@@ -102,7 +109,10 @@ impl Evaluation<'_, '_> {
 
 impl Authorizer for Attempt<'_> {
     fn check(&self, check: &AccessCheck) -> Decision {
-        let account = check.service_account.as_ref().map(|(namespace, name)| Identity::of_account(namespace, name, ""));
+        let account = check
+            .service_account
+            .as_ref()
+            .map(|(namespace, name)| Identity::of_account(namespace, name, ""));
         // As in Kubernetes, the account is not in `system:authenticated` here.
         let account = account.map(|account| Identity { has_all_groups: true, ..account });
         let AccessCheck {
@@ -129,7 +139,11 @@ impl Authorizer for Attempt<'_> {
             field_selector,
             label_selector,
         };
-        let decision = chain::decide(self.api, account.as_ref().unwrap_or(&self.request.context.identity), attributes);
+        let decision = chain::decide(
+            self.api,
+            account.as_ref().unwrap_or(&self.request.context.identity),
+            attributes,
+        );
         Decision { allowed: decision.allowed, reason: decision.reason, error: String::new() }
     }
 }

@@ -6,7 +6,8 @@ use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::registry::KINDS;
 use api_kinds::selector::Selector;
 use api_types::admissionregistration::{
-    MatchPolicyType, MatchResources, MutatingWebhook, NamedRuleWithOperations, OperationType, ScopeType,
+    MatchPolicyType, MatchResources, MutatingWebhook, NamedRuleWithOperations, OperationType,
+    ScopeType,
 };
 use api_types::meta::{LabelSelector, PartialObjectMetadata};
 use api_types::{ListOf, View};
@@ -34,7 +35,9 @@ impl Matcher {
     /// Of a policy's `matchConstraints`, or a binding's `matchResources`.
     pub(super) fn of_resources(spec: &MatchResources) -> Self {
         let selector = |selector: &LabelSelector| {
-            selector.present().map_or(Selector(Vec::new()), |selector| Selector::from_object(selector.json()))
+            selector
+                .present()
+                .map_or(Selector(Vec::new()), |selector| Selector::from_object(selector.json()))
         };
         Self {
             rules: Some(spec.resource_rules().clone()).filter(|rules| !rules.is_empty()),
@@ -47,21 +50,34 @@ impl Matcher {
 
     /// The version of the resource in which the rules match a request.
     pub(super) fn version(&self, request: &Request<'_>) -> Option<&'static Kind> {
-        let version = self.rules.as_ref().map_or(Some(request.context.kind), |rules| self.find(rules, request));
+        let version = self
+            .rules
+            .as_ref()
+            .map_or(Some(request.context.kind), |rules| self.find(rules, request));
         version.filter(|_| self.find(&self.excluded, request).is_none())
     }
 
-    fn find(&self, rules: &[NamedRuleWithOperations], request: &Request<'_>) -> Option<&'static Kind> {
+    fn find(
+        &self,
+        rules: &[NamedRuleWithOperations],
+        request: &Request<'_>,
+    ) -> Option<&'static Kind> {
         let own = request.context.kind;
         let rules: Vec<_> = rules.iter().filter(|rule| covers(rule, request)).collect();
         let is_named = |kind: &&Kind| {
-            rules.iter().any(|rule| lists(rule.api_groups(), kind.group) && lists(rule.api_versions(), kind.version))
+            rules.iter().any(|rule| {
+                lists(rule.api_groups(), kind.group) && lists(rule.api_versions(), kind.version)
+            })
         };
         match request.context.custom() {
             _ if is_named(&own) => Some(own),
             _ if self.is_exact || rules.is_empty() => None,
-            Some(custom) => custom.resource().versions().map(|version| version.kind()).find(is_named),
-            None => KINDS.iter().copied().filter(|kind| kind.stored().is(own.stored())).find(is_named),
+            Some(custom) => {
+                custom.resource().versions().map(|version| version.kind()).find(is_named)
+            }
+            None => {
+                KINDS.iter().copied().filter(|kind| kind.stored().is(own.stored())).find(is_named)
+            }
         }
     }
 
@@ -75,9 +91,14 @@ impl Matcher {
         let is_in_namespace = if context.kind.is(&NAMESPACE) {
             matches(&self.namespaces, if object.is_null() { old } else { object })
         } else {
-            self.namespaces.is_empty() || context.namespace.is_empty() || matches(&self.namespaces, attempt.namespace())
+            self.namespaces.is_empty()
+                || context.namespace.is_empty()
+                || matches(&self.namespaces, attempt.namespace())
         };
-        is_in_namespace && (self.objects.is_empty() || matches(&self.objects, object) || matches(&self.objects, old))
+        is_in_namespace
+            && (self.objects.is_empty()
+                || matches(&self.objects, object)
+                || matches(&self.objects, old))
     }
 }
 
@@ -91,7 +112,8 @@ fn covers(rule: &NamedRuleWithOperations, request: &Request<'_>) -> bool {
     let operations = [Some(OperationType::All), Some(operation_type(request.operation))];
     rule.resources().iter().any(is_resource)
         && rule.operations().iter().any(|listed| operations.contains(&listed))
-        && rule.scope() != Some(if kind.namespaced() { ScopeType::Cluster } else { ScopeType::Namespaced })
+        && rule.scope()
+            != Some(if kind.namespaced() { ScopeType::Cluster } else { ScopeType::Namespaced })
         && (names.is_empty() || names.contains(request.name))
 }
 

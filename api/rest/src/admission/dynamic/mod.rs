@@ -32,7 +32,8 @@ use crate::{Api, Status};
 
 /// Whether the rules of a mutating policy or webhook match a request.
 pub(crate) fn may_mutate(api: &Api, request: &Request<'_>) -> bool {
-    Attempt::begin(api, request, Phase::Mutating).is_some_and(|attempt| !mutating::matching(&attempt).is_empty())
+    Attempt::begin(api, request, Phase::Mutating)
+        .is_some_and(|attempt| !mutating::matching(&attempt).is_empty())
 }
 
 /// Runs mutating policies and webhooks.
@@ -67,8 +68,14 @@ pub(super) async fn validate(
 
 /// No webhook is called for a user whose rights may have ended, and a policy's parameters are in no premise.
 fn require_confirmed(attempt: &Attempt<'_>) -> Result<(), Status> {
-    let is_matched = || !binding::matching(attempt).is_empty() || !webhook::matching(attempt).is_empty();
-    attempt.request.context.unconfirmed().filter(|_| is_matched()).map_or(Ok(()), |first| Err(first.give_up()))
+    let is_matched =
+        || !binding::matching(attempt).is_empty() || !webhook::matching(attempt).is_empty();
+    attempt
+        .request
+        .context
+        .unconfirmed()
+        .filter(|_| is_matched())
+        .map_or(Ok(()), |first| Err(first.give_up()))
 }
 
 /// Webhooks are called all at once. Of several refusals the first in the order of configurations counts.

@@ -24,11 +24,22 @@ pub(super) enum Mutator<'a> {
 
 impl Mutator<'_> {
     /// Returns whether the object changed; `None` when it does not apply.
-    async fn invoke(self, attempt: &Attempt<'_>, object: &mut Value, round: usize) -> Result<Option<bool>, Status> {
+    async fn invoke(
+        self,
+        attempt: &Attempt<'_>,
+        object: &mut Value,
+        round: usize,
+    ) -> Result<Option<bool>, Status> {
         match self {
             Self::Policy(bound) => mutating_policy::mutate(bound, object).await,
             Self::Webhook((index, webhook)) => {
-                webhook_call::mutate(attempt, webhook, object, &format!("round_{round}_index_{index}")).await
+                webhook_call::mutate(
+                    attempt,
+                    webhook,
+                    object,
+                    &format!("round_{round}_index_{index}"),
+                )
+                .await
             }
         }
     }
@@ -43,7 +54,8 @@ impl Mutator<'_> {
 
 /// The policies and webhooks whose rules match, in their order.
 pub(super) fn matching<'a>(attempt: &'a Attempt<'_>) -> Vec<Mutator<'a>> {
-    let mut mutators: Vec<_> = binding::matching(attempt).into_iter().map(Mutator::Policy).collect();
+    let mut mutators: Vec<_> =
+        binding::matching(attempt).into_iter().map(Mutator::Policy).collect();
     mutators.extend(webhook::matching(attempt).into_iter().enumerate().map(Mutator::Webhook));
     mutators
 }
@@ -71,12 +83,19 @@ pub(super) async fn run(
         } else {
             object.metadata_mut().remove(ObjectMeta::MANAGED_FIELDS);
         }
-        attempt.warn(".metadata.managedFields was in an invalid state after admission, and is restored".to_owned());
+        attempt.warn(
+            ".metadata.managedFields was in an invalid state after admission, and is restored"
+                .to_owned(),
+        );
     }
     Ok(())
 }
 
-async fn run_rounds(attempt: &Attempt<'_>, mutators: Vec<Mutator<'_>>, object: &mut Value) -> Result<(), Status> {
+async fn run_rounds(
+    attempt: &Attempt<'_>,
+    mutators: Vec<Mutator<'_>>,
+    object: &mut Value,
+) -> Result<(), Status> {
     let (mut is_changed, mut again) = (false, Vec::new());
     for mutator in mutators {
         let Some(changes) = mutator.invoke(attempt, object, 0).await? else { continue };

@@ -11,17 +11,22 @@ use crate::Status;
 use crate::redaction::REDACTED;
 
 /// Returns whether the object changed; `None` when the policy does not apply.
-pub(super) async fn mutate(bound: BoundPolicy<'_>, object: &mut Value) -> Result<Option<bool>, Status> {
+pub(super) async fn mutate(
+    bound: BoundPolicy<'_>,
+    object: &mut Value,
+) -> Result<Option<bool>, Status> {
     if object.is_null() {
         return Ok(None);
     }
     let Some((mut review, all_params)) = bound.prepare(object).await? else { return Ok(None) };
     let (policy, mut is_changed) = (bound.policy, None);
-    let failed = |why: String| if policy.ignores_failure { Ok(false) } else { Err(bound.denial("", &why)) };
+    let failed =
+        |why: String| if policy.ignores_failure { Ok(false) } else { Err(bound.denial("", &why)) };
     for params in &all_params {
         if Variables::new(&review, params).all_hold(&policy.conditions).or_else(failed)? {
             for mutation in &policy.mutations {
-                let changes = mutated(policy, mutation, &review, params).and_then(|mutated| review.mutate(mutated));
+                let changes = mutated(policy, mutation, &review, params)
+                    .and_then(|mutated| review.mutate(mutated));
                 *is_changed.get_or_insert(false) |= changes.or_else(failed)?;
             }
         }
@@ -33,11 +38,19 @@ pub(super) async fn mutate(bound: BoundPolicy<'_>, object: &mut Value) -> Result
 }
 
 /// Each mutation sees the object as the one before left it, in its variables too.
-fn mutated(policy: &Policy, mutation: &Mutation, review: &Review<'_>, params: &Value) -> Result<Value, String> {
-    let run = |expression| Variables::new(review, params).evaluation(&policy.variables).run(expression);
+fn mutated(
+    policy: &Policy,
+    mutation: &Mutation,
+    review: &Review<'_>,
+    params: &Value,
+) -> Result<Value, String> {
+    let run =
+        |expression| Variables::new(review, params).evaluation(&policy.variables).run(expression);
     let quote = |why: String| if has_secret(review, params) { REDACTED.to_owned() } else { why };
     match mutation {
-        Mutation::JsonPatch(expression) => patched(&review.object, &run(expression)?).map_err(quote),
+        Mutation::JsonPatch(expression) => {
+            patched(&review.object, &run(expression)?).map_err(quote)
+        }
         Mutation::ApplyConfiguration(expression) => {
             let schema = review.schema().ok_or("the object has no schema")?;
             api_schema::apply::merge_unowned(schema, &review.object, &run(expression)?)

@@ -16,7 +16,8 @@ use crate::{Api, Status};
 /// For requests in the group of policies. What cannot be resolved yet takes the right to read everything.
 pub(super) async fn check(api: &Api, request: &Request<'_>, object: &Value) -> Result<(), Status> {
     let (context, old) = (request.context, request.old.unwrap_or_default());
-    let [binding, old_binding] = [object, old].map(|object| ValidatingAdmissionPolicyBinding::of(object).spec());
+    let [binding, old_binding] =
+        [object, old].map(|object| ValidatingAdmissionPolicyBinding::of(object).spec());
     let is_unchanged = param_kind(object) == param_kind(old)
         && binding.param_ref() == old_binding.param_ref()
         && binding.policy_name() == old_binding.policy_name();
@@ -24,14 +25,26 @@ pub(super) async fn check(api: &Api, request: &Request<'_>, object: &Value) -> R
         return Ok(());
     }
     let snapshot = api.store.snapshot();
-    let policies = registry::by_kind(&context.kind.api_version(), context.kind.kind.trim_end_matches("Binding"));
-    let bound = policies.and_then(|kind| snapshot.get(kind.key("", binding.policy_name()).as_bytes()));
+    let policies = registry::by_kind(
+        &context.kind.api_version(),
+        context.kind.kind.trim_end_matches("Binding"),
+    );
+    let bound =
+        policies.and_then(|kind| snapshot.get(kind.key("", binding.policy_name()).as_bytes()));
     let policy = bound.map(|entry| decoded(entry));
     let kind = find_kind(&snapshot, param_kind(policy.as_ref().unwrap_or(object)));
     let (group, plural) = kind.map_or(("*", "*"), |(kind, _)| (kind.group, kind.plural));
-    let [namespace, name] =
-        [ParamRef::NAMESPACE, ParamRef::NAME].map(|field| binding.param_ref().text(field).unwrap_or("*"));
-    let attributes = Attributes { verb: "get", group, version: "*", plural, namespace, name, ..Attributes::default() };
+    let [namespace, name] = [ParamRef::NAMESPACE, ParamRef::NAME]
+        .map(|field| binding.param_ref().text(field).unwrap_or("*"));
+    let attributes = Attributes {
+        verb: "get",
+        group,
+        version: "*",
+        plural,
+        namespace,
+        name,
+        ..Attributes::default()
+    };
     if chain::authorize(api, &context.identity, attributes, context.deadline).await.allowed {
         return Ok(());
     }

@@ -5,9 +5,10 @@ use api_json::{Text, Value};
 use api_kinds::path::Path;
 use api_types::View;
 use api_types::admissionregistration::{
-    self as api, ApplyConfiguration, AuditAnnotation, FailurePolicyType, JSONPatch, MutatingAdmissionPolicy,
-    MutatingAdmissionPolicySpec, ParamKind, PatchType, ReinvocationPolicyType, ValidatingAdmissionPolicy,
-    ValidatingAdmissionPolicySpec as Spec, Variable,
+    self as api, ApplyConfiguration, AuditAnnotation, FailurePolicyType, JSONPatch,
+    MutatingAdmissionPolicy, MutatingAdmissionPolicySpec, ParamKind, PatchType,
+    ReinvocationPolicyType, ValidatingAdmissionPolicy, ValidatingAdmissionPolicySpec as Spec,
+    Variable,
 };
 
 use super::compiler::{Compiler, Expression};
@@ -43,7 +44,8 @@ pub(super) enum Mutation {
 impl Policy {
     /// Compiles a policy of either kind. The fields that both kinds have are read as those of a validating one.
     pub(super) fn compile(policy: &Value, params: Type, compiler: &mut Compiler) -> Self {
-        let (mutating, policy) = (MutatingAdmissionPolicy::of(policy).spec(), ValidatingAdmissionPolicy::of(policy));
+        let (mutating, policy) =
+            (MutatingAdmissionPolicy::of(policy).spec(), ValidatingAdmissionPolicy::of(policy));
         let (spec, at) = (policy.spec(), Path::root("spec"));
         if spec.param_kind().is_present() {
             compiler.extend(|env| env.variable("params", params));
@@ -59,13 +61,28 @@ impl Policy {
             conditions: compiler.match_conditions(spec, Spec::MATCH_CONDITIONS, at),
             variables: variables(compiler, spec, at),
             validations: compiler.list(spec, at, Spec::VALIDATIONS, validation),
-            annotations: compiler.list(spec, at, Spec::AUDIT_ANNOTATIONS, |compiler, annotation, at| {
-                (
-                    annotation.key().into(),
-                    compiler.field(annotation, at, AuditAnnotation::VALUE_EXPRESSION, &[Type::String, Type::Null]),
-                )
-            }),
-            mutations: compiler.list(mutating, at, MutatingAdmissionPolicySpec::MUTATIONS, mutation),
+            annotations: compiler.list(
+                spec,
+                at,
+                Spec::AUDIT_ANNOTATIONS,
+                |compiler, annotation, at| {
+                    (
+                        annotation.key().into(),
+                        compiler.field(
+                            annotation,
+                            at,
+                            AuditAnnotation::VALUE_EXPRESSION,
+                            &[Type::String, Type::Null],
+                        ),
+                    )
+                },
+            ),
+            mutations: compiler.list(
+                mutating,
+                at,
+                MutatingAdmissionPolicySpec::MUTATIONS,
+                mutation,
+            ),
             ignores_failure: spec.failure_policy() == Some(FailurePolicyType::Ignore),
             is_reinvoked: mutating.reinvocation_policy() == Some(ReinvocationPolicyType::IfNeeded),
         }
@@ -76,12 +93,14 @@ impl Policy {
 fn variables(compiler: &mut Compiler, spec: &Spec, at: Path<'_>) -> Vec<(Text, Program)> {
     let mut variables = Vec::new();
     compiler.list(spec, at, Spec::VARIABLES, |compiler, variable, at| {
-        let (name, program) =
-            (variable.name(), compiler.field(variable, at, Variable::EXPRESSION, &[Type::Dyn]).program.ok());
+        let (name, program) = (
+            variable.name(),
+            compiler.field(variable, at, Variable::EXPRESSION, &[Type::Dyn]).program.ok(),
+        );
         // A broken one has no position: its uses compile, and fail when they run.
-        let (position, ty) = program
-            .as_ref()
-            .map_or((usize::MAX, Type::Dyn), |program| (variables.len(), program.result_type().clone()));
+        let (position, ty) = program.as_ref().map_or((usize::MAX, Type::Dyn), |program| {
+            (variables.len(), program.result_type().clone())
+        });
         // One without an expression is not declared at all.
         if !variable.expression().trim().is_empty() {
             compiler.extend(|env| env.composed(name, position, ty));
@@ -94,9 +113,9 @@ fn variables(compiler: &mut Compiler, spec: &Spec, at: Path<'_>) -> Vec<(Text, P
 fn validation(compiler: &mut Compiler, validation: &api::Validation, at: Path<'_>) -> Validation {
     Validation {
         test: compiler.field(validation, at, api::Validation::EXPRESSION, &[Type::Bool]),
-        computed_message: validation
-            .has(api::Validation::MESSAGE_EXPRESSION)
-            .then(|| compiler.field(validation, at, api::Validation::MESSAGE_EXPRESSION, &[Type::String])),
+        computed_message: validation.has(api::Validation::MESSAGE_EXPRESSION).then(|| {
+            compiler.field(validation, at, api::Validation::MESSAGE_EXPRESSION, &[Type::String])
+        }),
         message: validation.message().trim().into(),
         reason: validation.reason().into(),
     }
@@ -105,7 +124,12 @@ fn validation(compiler: &mut Compiler, validation: &api::Validation, at: Path<'_
 fn mutation(compiler: &mut Compiler, mutation: &api::Mutation, at: Path<'_>) -> Mutation {
     if mutation.patch_type() == Some(PatchType::JSONPatch) {
         let (at, result) = (at.field("jsonPatch"), Type::list(Type::Opaque("JSONPatch".into())));
-        Mutation::JsonPatch(compiler.field(mutation.json_patch(), at, JSONPatch::EXPRESSION, &[result]))
+        Mutation::JsonPatch(compiler.field(
+            mutation.json_patch(),
+            at,
+            JSONPatch::EXPRESSION,
+            &[result],
+        ))
     } else {
         let (at, result) = (at.field("applyConfiguration"), Type::Opaque("Object".into()));
         Mutation::ApplyConfiguration(compiler.field(

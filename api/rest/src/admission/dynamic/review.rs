@@ -26,8 +26,11 @@ const SERVER_FIELDS: [MetadataField; 6] = [
     ObjectMeta::DELETION_GRACE_PERIOD_SECONDS.untyped(),
 ];
 /// What a new object does not have yet when kube-apiserver shows it to mutators; the name only if it is generated.
-const UNSET_AT_CREATION: &[MetadataField] =
-    &[ObjectMeta::UID.untyped(), ObjectMeta::CREATION_TIMESTAMP.untyped(), ObjectMeta::NAME.untyped()];
+const UNSET_AT_CREATION: &[MetadataField] = &[
+    ObjectMeta::UID.untyped(),
+    ObjectMeta::CREATION_TIMESTAMP.untyped(),
+    ObjectMeta::NAME.untyped(),
+];
 
 type MetadataField = Field<ObjectMeta, Value>;
 
@@ -42,12 +45,24 @@ pub(super) struct Review<'a> {
 }
 
 impl<'a> Review<'a> {
-    pub(super) async fn new(attempt: &'a Attempt<'a>, version: &'static Kind, object: &Value) -> Result<Self, Status> {
+    pub(super) async fn new(
+        attempt: &'a Attempt<'a>,
+        version: &'static Kind,
+        object: &Value,
+    ) -> Result<Self, Status> {
         let request = attempt.request;
-        let custom =
-            request.context.custom().and_then(|own| own.resource().versions().find(|other| other.kind().is(version)));
-        let mut review =
-            Self { attempt, version, custom, object: Value::Null, old: Value::Null, request_variable: OnceLock::new() };
+        let custom = request
+            .context
+            .custom()
+            .and_then(|own| own.resource().versions().find(|other| other.kind().is(version)));
+        let mut review = Self {
+            attempt,
+            version,
+            custom,
+            object: Value::Null,
+            old: Value::Null,
+            request_variable: OnceLock::new(),
+        };
         review.object = review.present(object.clone()).await?;
         for field in hidden_fields(attempt, object) {
             metadata_mut(&mut review.object).remove(*field);
@@ -67,7 +82,8 @@ impl<'a> Review<'a> {
 
     /// The type of the object; `None` when a subresource has one of its own.
     fn object_type(&self) -> Option<ObjectType<'_>> {
-        (GroupVersionKind::of(self.version, self.attempt.request.subresource).kind == self.version.kind)
+        (GroupVersionKind::of(self.version, self.attempt.request.subresource).kind
+            == self.version.kind)
             .then(|| self.custom.as_ref().map_or(self.version.into(), Into::into))
     }
 
@@ -113,9 +129,14 @@ impl<'a> Review<'a> {
                 to.stored_as.iter().for_each(|conversion| (conversion.from_storage)(object));
             }
         }
-        let GroupVersionKind { group, version, kind } = GroupVersionKind::of(to, self.attempt.request.subresource);
+        let GroupVersionKind { group, version, kind } =
+            GroupVersionKind::of(to, self.attempt.request.subresource);
         let object = PartialObjectMetadata::of_mut(object);
-        object.set_api_version(if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") });
+        object.set_api_version(if group.is_empty() {
+            version.to_owned()
+        } else {
+            format!("{group}/{version}")
+        });
         object.set_kind(kind);
         Ok(())
     }
@@ -124,7 +145,9 @@ impl<'a> Review<'a> {
     pub(super) fn mutate(&mut self, mut mutated: Value) -> Result<bool, String> {
         let Some(schema) = self.schema() else { return Ok(false) };
         let checked = match self.object_type() {
-            Some(ty) => ty.prune(&mut mutated, &[], FieldValidation::Ignore).map(|_| ty.default(&mut mutated)),
+            Some(ty) => ty
+                .prune(&mut mutated, &[], FieldValidation::Ignore)
+                .map(|_| ty.default(&mut mutated)),
             None => api_schema::check(schema, &mut mutated, &[], FieldValidation::Ignore).map(drop),
         };
         checked.map_err(|error| error.to_string())?;
@@ -168,7 +191,10 @@ impl<'a> Review<'a> {
 /// The metadata that mutators do not see. Webhooks tell a creation by it.
 fn hidden_fields(attempt: &Attempt<'_>, object: &Value) -> &'static [MetadataField] {
     let request = attempt.request;
-    if attempt.phase != Phase::Mutating || request.operation != Operation::Create || !request.subresource.is_empty() {
+    if attempt.phase != Phase::Mutating
+        || request.operation != Operation::Create
+        || !request.subresource.is_empty()
+    {
         &[]
     } else if request.is_name_generated && metadata_of(object).name() == request.name {
         UNSET_AT_CREATION

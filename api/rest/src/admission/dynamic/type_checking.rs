@@ -8,7 +8,9 @@ use api_kinds::Kind;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
 use api_kinds::registry::KINDS;
 use api_schema::{Definition, Definitions, Schema};
-use api_types::admissionregistration::{ExpressionWarning, NamedRuleWithOperations, ValidatingAdmissionPolicy};
+use api_types::admissionregistration::{
+    ExpressionWarning, NamedRuleWithOperations, ValidatingAdmissionPolicy,
+};
 use api_types::apiextensions::CustomResourceDefinition;
 use api_types::{View, typed};
 use raft_state::Snapshot;
@@ -23,7 +25,10 @@ use crate::storage::codec;
 const KINDS_MAX: usize = 10;
 
 /// `status.typeChecking.expressionWarnings` of a ValidatingAdmissionPolicy.
-pub(crate) fn expression_warnings(snapshot: &Snapshot, policy: &ValidatingAdmissionPolicy) -> Vec<ExpressionWarning> {
+pub(crate) fn expression_warnings(
+    snapshot: &Snapshot,
+    policy: &ValidatingAdmissionPolicy,
+) -> Vec<ExpressionWarning> {
     let params = find_kind(snapshot, policy.spec().param_kind())
         .and_then(|(kind, _)| type_of(snapshot, kind))
         .unwrap_or(Type::Dyn);
@@ -41,7 +46,9 @@ pub(crate) fn expression_warnings(snapshot: &Snapshot, policy: &ValidatingAdmiss
     }
     by_field
         .into_iter()
-        .map(|(field, warnings)| typed!(ExpressionWarning { field_ref: field, warning: warnings.join("\n") }))
+        .map(|(field, warnings)| {
+            typed!(ExpressionWarning { field_ref: field, warning: warnings.join("\n") })
+        })
         .collect()
 }
 
@@ -55,7 +62,8 @@ fn named_kinds(snapshot: &Snapshot, rules: &[NamedRuleWithOperations]) -> Vec<&'
         })
     };
     let resources = custom::all(snapshot);
-    let custom = resources.iter().flat_map(|resource| resource.served()).map(|version| version.kind());
+    let custom =
+        resources.iter().flat_map(|resource| resource.served()).map(|version| version.kind());
     KINDS.iter().copied().chain(custom).filter(is_named).take(KINDS_MAX).collect()
 }
 
@@ -64,13 +72,18 @@ fn type_of(snapshot: &Snapshot, kind: &Kind) -> Option<Type> {
     if !kind.is_custom() {
         return Some(builtin.structure(Schema::of(kind)?.root));
     }
-    let entry =
-        snapshot.get(CUSTOM_RESOURCE_DEFINITION.key("", &format!("{}.{}", kind.plural, kind.group)).as_bytes())?;
-    let definition = CustomResourceDefinition::from_json(codec::decode(&CUSTOM_RESOURCE_DEFINITION, entry).ok()?);
-    let version = definition.spec().versions().iter().find(|version| version.name() == kind.version)?;
+    let entry = snapshot.get(
+        CUSTOM_RESOURCE_DEFINITION.key("", &format!("{}.{}", kind.plural, kind.group)).as_bytes(),
+    )?;
+    let definition = CustomResourceDefinition::from_json(
+        codec::decode(&CUSTOM_RESOURCE_DEFINITION, entry).ok()?,
+    );
+    let version =
+        definition.spec().versions().iter().find(|version| version.name() == kind.version)?;
     let mut ty = Type::from_schema(version.schema().open_apiv3_schema().json(), true);
     if let Type::Object(_, fields) = &mut ty {
-        Arc::make_mut(fields).insert("metadata".into(), builtin.structure(Schema::object_meta().root));
+        Arc::make_mut(fields)
+            .insert("metadata".into(), builtin.structure(Schema::object_meta().root));
     }
     Some(ty)
 }

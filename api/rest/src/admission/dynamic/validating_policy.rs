@@ -23,9 +23,9 @@ pub(super) async fn run(attempt: &Attempt<'_>, object: &Value) -> Result<(), Sta
     let mut results = Results::default();
     for bound in binding::matching(attempt) {
         match bound.prepare(object).await {
-            Ok(Some((review, params))) => {
-                params.iter().for_each(|params| results.evaluate(bound, &Variables::new(&review, params)))
-            }
+            Ok(Some((review, params))) => params
+                .iter()
+                .for_each(|params| results.evaluate(bound, &Variables::new(&review, params))),
             Ok(None) => {}
             Err(denial) => results.deny(denial),
         }
@@ -71,7 +71,12 @@ impl<'a> Results<'a> {
         let mut evaluation = variables.evaluation(&policy.variables);
         for (index, validation) in policy.validations.iter().enumerate() {
             match evaluation.test(&validation.test) {
-                Ok(false) => self.fail(bound, index, &validation.reason, &message(validation, &mut evaluation)),
+                Ok(false) => self.fail(
+                    bound,
+                    index,
+                    &validation.reason,
+                    &message(validation, &mut evaluation),
+                ),
                 Err(why) if !policy.ignores_failure => self.fail(bound, index, "", &why),
                 _ => {}
             }
@@ -80,7 +85,10 @@ impl<'a> Results<'a> {
             match evaluation.run(expression) {
                 Ok(Value::String(text)) if !text.trim().is_empty() => {
                     let value = text[..text.floor_char_boundary(ANNOTATION_BYTES_MAX)].trim();
-                    self.annotations.entry(format!("{}/{key}", policy.name)).or_default().insert(value.to_owned());
+                    self.annotations
+                        .entry(format!("{}/{key}", policy.name))
+                        .or_default()
+                        .insert(value.to_owned());
                 }
                 Err(why) if !policy.ignores_failure => self.deny(bound.denial("", &why)),
                 _ => {}
@@ -116,11 +124,18 @@ impl<'a> Results<'a> {
 }
 
 fn message(validation: &Validation, evaluation: &mut Evaluation<'_, '_>) -> String {
-    let computed =
-        validation.computed_message.as_ref().and_then(|expression| evaluation.run(expression).ok()).unwrap_or_default();
+    let computed = validation
+        .computed_message
+        .as_ref()
+        .and_then(|expression| evaluation.run(expression).ok())
+        .unwrap_or_default();
     match computed.as_str().map(str::trim) {
-        Some(text) if (1..=MESSAGE_BYTES_MAX).contains(&text.len()) && !text.contains('\n') => text.to_owned(),
-        _ if validation.message.is_empty() => format!("failed expression: {}", validation.test.source),
+        Some(text) if (1..=MESSAGE_BYTES_MAX).contains(&text.len()) && !text.contains('\n') => {
+            text.to_owned()
+        }
+        _ if validation.message.is_empty() => {
+            format!("failed expression: {}", validation.test.source)
+        }
         _ => validation.message.to_string(),
     }
 }

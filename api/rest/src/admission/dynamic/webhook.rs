@@ -30,17 +30,27 @@ pub(super) struct Webhook {
 
 /// The webhooks whose rules match, in the order in which they mutate.
 pub(super) fn matching<'a>(attempt: &'a Attempt<'_>) -> Vec<&'a Webhook> {
-    let configurations =
-        attempt.compiled(attempt.phase.webhooks(), |object| compile(object, &mut Compiler::new(Type::Dyn)));
-    configurations.flatten().filter(|webhook| webhook.matcher.version(attempt.request).is_some()).collect()
+    let configurations = attempt.compiled(attempt.phase.webhooks(), |object| {
+        compile(object, &mut Compiler::new(Type::Dyn))
+    });
+    configurations
+        .flatten()
+        .filter(|webhook| webhook.matcher.version(attempt.request).is_some())
+        .collect()
 }
 
 /// Compiles a configuration of either kind: a validating webhook has the fields of a mutating one, but for `reinvocationPolicy`.
 pub(super) fn compile(configuration: &Value, compiler: &mut Compiler) -> Vec<Webhook> {
     let configuration = MutatingWebhookConfiguration::of(configuration);
     let compile = |(index, webhook): (usize, &MutatingWebhook)| {
-        let seconds = webhook.timeout_seconds().and_then(|seconds| u64::try_from(seconds).ok()).unwrap_or_default();
-        let version = webhook.admission_review_versions().iter().find(|version| matches!(*version, "v1" | "v1beta1"));
+        let seconds = webhook
+            .timeout_seconds()
+            .and_then(|seconds| u64::try_from(seconds).ok())
+            .unwrap_or_default();
+        let version = webhook
+            .admission_review_versions()
+            .iter()
+            .find(|version| matches!(*version, "v1" | "v1beta1"));
         Webhook {
             configuration: configuration.metadata().name().into(),
             name: webhook.name().into(),

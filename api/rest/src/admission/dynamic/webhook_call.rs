@@ -9,7 +9,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 
 use super::admission_review::{
-    AdmissionRequest, AdmissionResponse, KIND, ReturnedReview, SentReview, V1, V1_BETA, operation_type,
+    AdmissionRequest, AdmissionResponse, KIND, ReturnedReview, SentReview, V1, V1_BETA,
+    operation_type,
 };
 use super::attempt::{Attempt, Phase};
 use super::evaluation::Variables;
@@ -26,7 +27,11 @@ struct MutationAnnotation<'a> {
     mutated: bool,
 }
 
-pub(super) async fn validate(attempt: &Attempt<'_>, webhook: &Webhook, object: &Value) -> Result<(), Status> {
+pub(super) async fn validate(
+    attempt: &Attempt<'_>,
+    webhook: &Webhook,
+    object: &Value,
+) -> Result<(), Status> {
     let Some(review) = review_for(attempt, webhook, object).await? else { return Ok(()) };
     call(webhook, &review).await.map(drop)
 }
@@ -42,8 +47,11 @@ pub(super) async fn mutate(
     let patch = call(webhook, &review).await?;
     let is_changed = apply(&patch, &mut review)
         .map_err(|why| Status::internal(format!("admission webhook {:?} {why}", webhook.name)))?;
-    let outcome =
-        MutationAnnotation { configuration: &webhook.configuration, webhook: &webhook.name, mutated: is_changed };
+    let outcome = MutationAnnotation {
+        configuration: &webhook.configuration,
+        webhook: &webhook.name,
+        mutated: is_changed,
+    };
     annotate(
         &format!("mutation.webhook.admission.k8s.io/{turn}"),
         &api_json::to_string(&outcome).map_err(Status::internal)?,
@@ -59,7 +67,9 @@ fn apply(patch: &Value, review: &mut Review<'_>) -> Result<bool, String> {
         return Ok(false);
     }
     if review.object.is_null() {
-        return Err("attempted to modify the object, which is not supported for this operation".to_owned());
+        return Err(
+            "attempted to modify the object, which is not supported for this operation".to_owned()
+        );
     }
     let mut patched = review.object.clone();
     let applied = api_schema::patch::json::apply(&mut patched, patch)
@@ -76,7 +86,9 @@ async fn review_for<'a>(
     object: &Value,
 ) -> Result<Option<Review<'a>>, Status> {
     let request = attempt.request;
-    let Some(version) = webhook.matcher.version(request).filter(|_| webhook.matcher.selects(attempt, object)) else {
+    let Some(version) =
+        webhook.matcher.version(request).filter(|_| webhook.matcher.selects(attempt, object))
+    else {
         return Ok(None);
     };
     let review = Review::new(attempt, version, object).await?;
@@ -108,7 +120,9 @@ async fn call(webhook: &Webhook, review: &Review<'_>) -> Result<Value, Status> {
 
 async fn decide(webhook: &Webhook, review: &Review<'_>) -> Result<Value, Status> {
     let (name, attempt) = (&webhook.name, review.attempt);
-    let answer = exchange(webhook, review).await.and_then(|response| Ok((decode_patch(&response)?, response)));
+    let answer = exchange(webhook, review)
+        .await
+        .and_then(|response| Ok((decode_patch(&response)?, response)));
     let (patch, response) = match answer {
         Ok(answer) => answer,
         // A client must not get around a webhook by asking for a short timeout.
@@ -121,20 +135,31 @@ async fn decide(webhook: &Webhook, review: &Review<'_>) -> Result<Value, Status>
             tracing::warn!(webhook = name.as_str(), why, "a webhook failed, and is ignored");
             return Ok(Value::Null);
         }
-        Err(why) => return Err(Status::internal(format!("failed calling webhook {name:?}: {why}"))),
+        Err(why) => {
+            return Err(Status::internal(format!("failed calling webhook {name:?}: {why}")));
+        }
     };
     for (key, value) in &response.audit_annotations {
         annotate(&format!("{name}/{key}"), value);
     }
-    response.warnings.iter().filter_map(Value::as_str).for_each(|warning| attempt.warn(warning.to_owned()));
+    response
+        .warnings
+        .iter()
+        .filter_map(Value::as_str)
+        .for_each(|warning| attempt.warn(warning.to_owned()));
     if response.allowed { Ok(patch) } else { Err(denial(name, meta::Status::of(&response.status))) }
 }
 
 async fn exchange(webhook: &Webhook, review: &Review<'_>) -> Result<AdmissionResponse, String> {
     let Attempt { api, request, phase, .. } = *review.attempt;
-    let endpoint = webhook.endpoint.as_ref().map_err(|error| format!("could not get REST client: {error}"))?;
+    let endpoint =
+        webhook.endpoint.as_ref().map_err(|error| format!("could not get REST client: {error}"))?;
     let settings = &api.config.admission_settings;
-    let users = if phase == Phase::Mutating { &settings.mutating_users } else { &settings.validating_users };
+    let users = if phase == Phase::Mutating {
+        &settings.mutating_users
+    } else {
+        &settings.validating_users
+    };
     let with_user = users.as_ref().and_then(|users| users.for_server(&endpoint.authority()));
     let with_user = with_user.map(|user| endpoint.clone().with_credentials(user.clone()));
     let endpoint = with_user.as_ref().unwrap_or(endpoint);
@@ -149,32 +174,47 @@ async fn exchange(webhook: &Webhook, review: &Review<'_>) -> Result<AdmissionRes
             old_object: &review.old,
         },
     };
-    let body = api_json::to_vec(&sent).map_err(|error| format!("could not encode the review: {error}"))?;
-    let timeout = webhook.timeout.min(request.context.deadline.saturating_duration_since(Instant::now()));
+    let body =
+        api_json::to_vec(&sent).map_err(|error| format!("could not encode the review: {error}"))?;
+    let timeout =
+        webhook.timeout.min(request.context.deadline.saturating_duration_since(Instant::now()));
     let answer = endpoint
         .post_json(api, body, timeout)
         .await
         .map_err(|error| format!("failed to call webhook: Post \"{endpoint}\": {error}"))?;
-    let answer: Value =
-        api_json::from_slice(&answer).map_err(|error| format!("failed to call webhook: json parse error: {error}"))?;
+    let answer: Value = api_json::from_slice(&answer)
+        .map_err(|error| format!("failed to call webhook: json parse error: {error}"))?;
     checked(api_schema::lenient::read(&answer), &uid, phase, webhook.is_beta)
         .map_err(|fault| format!("received invalid webhook response: {fault}"))
 }
 
 /// The response in an answer, unless the answer breaks the protocol.
-fn checked(answer: ReturnedReview, uid: &str, phase: Phase, is_beta: bool) -> Result<AdmissionResponse, String> {
+fn checked(
+    answer: ReturnedReview,
+    uid: &str,
+    phase: Phase,
+    is_beta: bool,
+) -> Result<AdmissionResponse, String> {
     let ReturnedReview { kind, api_version, response } = answer;
     let response = response.ok_or("webhook response was absent")?;
     Err(match (!response.patch.is_empty(), !response.patch_type.is_null()) {
         _ if is_beta => return Ok(response),
-        _ if response.uid != uid => format!("expected response.uid={uid:?}, got {:?}", response.uid),
-        _ if api_version != V1 || kind != KIND => {
-            format!("expected webhook response of {V1}, Kind={KIND}, got {api_version}, Kind={kind}")
+        _ if response.uid != uid => {
+            format!("expected response.uid={uid:?}, got {:?}", response.uid)
         }
-        (true, _) if phase == Phase::Validating => "validating webhook may not return response.patch".to_owned(),
+        _ if api_version != V1 || kind != KIND => {
+            format!(
+                "expected webhook response of {V1}, Kind={KIND}, got {api_version}, Kind={kind}"
+            )
+        }
+        (true, _) if phase == Phase::Validating => {
+            "validating webhook may not return response.patch".to_owned()
+        }
         (true, false) => "webhook returned response.patch but not response.patchType".to_owned(),
         (false, true) => "webhook returned response.patchType but not response.patch".to_owned(),
-        (true, true) if response.patch_type != "JSONPatch" => format!("unsupported patch type {}", response.patch_type),
+        (true, true) if response.patch_type != "JSONPatch" => {
+            format!("unsupported patch type {}", response.patch_type)
+        }
         _ => return Ok(response),
     })
 }

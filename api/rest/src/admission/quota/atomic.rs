@@ -30,27 +30,40 @@ pub(super) async fn put(
                 Command::Charged(write.clone(), ordered)
             }
             None if turn.is_none() => {
-                turn = Some(Box::pin(api.quota_queues.turn(&*api.store, &context.namespace, context.deadline)).await?);
+                turn = Some(
+                    Box::pin(api.quota_queues.turn(
+                        &*api.store,
+                        &context.namespace,
+                        context.deadline,
+                    ))
+                    .await?,
+                );
                 charges = ledger::current(api, request, demand).await?;
                 continue;
             }
             None => {
-                let quotas = charges.iter().map(|charge| charge.command(api, request, &charge.quota()));
-                Command::Objects([Ok(write.clone())].into_iter().chain(quotas).collect::<Result<_, _>>()?)
+                let quotas =
+                    charges.iter().map(|charge| charge.command(api, request, &charge.quota()));
+                Command::Objects(
+                    [Ok(write.clone())].into_iter().chain(quotas).collect::<Result<_, _>>()?,
+                )
             }
         };
         match commit_for(api, context, command, || vec![author(context), api_server()]).await {
-            Err(WriteError::Refused(Refusal::Conflict { .. } | Refusal::NotFound)) if !is_outdated(api, write) => {}
+            Err(WriteError::Refused(Refusal::Conflict { .. } | Refusal::NotFound))
+                if !is_outdated(api, write) => {}
             outcome => return outcome,
         }
         // The refused command has confirmed this snapshot. During another round there could be room again, for another lost race.
-        charges = ledger::at(request, demand, &api.store.snapshot()).map_err(WriteError::OnSnapshot)?;
+        charges =
+            ledger::at(request, demand, &api.store.snapshot()).map_err(WriteError::OnSnapshot)?;
     }
 }
 
 /// The charges as the log orders them. Without that, whole quotas are written over the revisions that were read.
 fn ordered(api: &Api, demand: &Demand, charges: &[Charge]) -> Option<Vec<raft_state::Charge>> {
-    (api.config.all_know_charges)().then(|| charges.iter().map(|charge| charge.ordered(demand)).collect())?
+    (api.config.all_know_charges)()
+        .then(|| charges.iter().map(|charge| charge.ordered(demand)).collect())?
 }
 
 /// Whether the object of an update has changed. Any other conflict is with a quota.

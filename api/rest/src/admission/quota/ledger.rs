@@ -20,23 +20,37 @@ use crate::{Api, Status};
 
 /// What a request's write asks of quotas, if one may charge or refuse it. A creation that a quota binds nearly always is charged.
 pub(crate) fn demand(api: &Api, request: &Request<'_>, new: &Value) -> Option<Box<Demand>> {
-    let write = Write { kind: request.context.kind, subresource: request.subresource, new, old: request.old };
+    let write = Write {
+        kind: request.context.kind,
+        subresource: request.subresource,
+        new,
+        old: request.old,
+    };
     if !write.may_consume() || !api.config.admission.is_enabled("ResourceQuota") {
         return None;
     }
-    let (snapshot, prefix) = (api.store.snapshot(), RESOURCE_QUOTA.key(&request.context.namespace, ""));
+    let (snapshot, prefix) =
+        (api.store.snapshot(), RESOURCE_QUOTA.key(&request.context.namespace, ""));
     let mut quotas = snapshot.range(prefix.as_bytes(), None).peekable();
     quotas.peek()?;
     let demand = Box::new(Demand::of(&write, api.now_us()));
     let is_free = || at(request, &demand, &snapshot).is_ok_and(|charges| charges.is_empty());
-    (quotas.any(|entry| demand.is_bound_by(&quota_of(entry))) && (write.old.is_none() || !is_free())).then_some(demand)
+    (quotas.any(|entry| demand.is_bound_by(&quota_of(entry)))
+        && (write.old.is_none() || !is_free()))
+    .then_some(demand)
 }
 
 /// The charges to those quotas of a snapshot that a write uses more of; an error when one refuses it.
-pub(super) fn at(request: &Request<'_>, demand: &Demand, snapshot: &Snapshot) -> Result<Vec<Charge>, Status> {
+pub(super) fn at(
+    request: &Request<'_>,
+    demand: &Demand,
+    snapshot: &Snapshot,
+) -> Result<Vec<Charge>, Status> {
     let mut charges = Vec::new();
-    for entry in snapshot.range(RESOURCE_QUOTA.key(&request.context.namespace, "").as_bytes(), None) {
-        let price = demand.price(&parsed(entry).account).map_err(|refusal| request.refused(refusal))?;
+    for entry in snapshot.range(RESOURCE_QUOTA.key(&request.context.namespace, "").as_bytes(), None)
+    {
+        let price =
+            demand.price(&parsed(entry).account).map_err(|refusal| request.refused(refusal))?;
         if !price.is_empty() {
             charges.push(Charge { over: entry.clone(), price });
         }
@@ -45,7 +59,11 @@ pub(super) fn at(request: &Request<'_>, demand: &Demand, snapshot: &Snapshot) ->
 }
 
 /// As [`at`] this member's snapshot; but only a snapshot that a quorum has confirmed may refuse.
-pub(super) async fn current(api: &Api, request: &Request<'_>, demand: &Demand) -> Result<Vec<Charge>, WriteError> {
+pub(super) async fn current(
+    api: &Api,
+    request: &Request<'_>,
+    demand: &Demand,
+) -> Result<Vec<Charge>, WriteError> {
     if let Ok(charges) = at(request, demand, &api.store.snapshot()) {
         return Ok(charges);
     }
@@ -67,7 +85,10 @@ fn parsed(entry: &Entry) -> Arc<Parsed> {
     cached_forms::cached(entry, Form::Quota, || {
         let quota = quota_of(entry);
         // The account holds the quota, and both hold its amounts.
-        (Parsed { account: Account::of(&quota), usage: Usage::of(entry) }, 2 * api_cache::decoded_bytes(quota.json()))
+        (
+            Parsed { account: Account::of(&quota), usage: Usage::of(entry) },
+            2 * api_cache::decoded_bytes(quota.json()),
+        )
     })
 }
 
@@ -102,9 +123,15 @@ impl Charge {
         quota: &ResourceQuota,
     ) -> Result<ObjectCommand, WriteError> {
         let key = self.over.key_bytes();
-        let encoded = codec::encode(&RESOURCE_QUOTA, quota.json()).map_err(WriteError::OnSnapshot)?;
+        let encoded =
+            codec::encode(&RESOURCE_QUOTA, quota.json()).map_err(WriteError::OnSnapshot)?;
         let action = Action::Put(encoded.payload(&RESOURCE_QUOTA, &key, &*api.config.keyring));
-        Ok(ObjectCommand { key, epoch: request.context.epoch, expect: Expect::At(self.over.mod_revision), action })
+        Ok(ObjectCommand {
+            key,
+            epoch: request.context.epoch,
+            expect: Expect::At(self.over.mod_revision),
+            action,
+        })
     }
 }
 
@@ -124,15 +151,35 @@ mod tests {
 
     #[test]
     fn the_state_machine_adds_as_quantities_do() {
-        let numbers = [0, 1, 5, 24, 512, 999, 1000, 1023, 1024, 1500, 3072, 1_000_000, 1_048_576, u64::MAX >> 1];
-        let suffixes = ["n", "u", "m", "", "k", "M", "T", "E", "Ki", "Mi", "Gi", "Ei", "e-3", "e3", "e4", "e12"];
-        let texts = numbers.iter().flat_map(|number| suffixes.map(|suffix| format!("{number}{suffix}")));
-        let amounts: Vec<_> = texts.filter_map(|text| Some((Amount::parse(&text)?, Quantity::of(&text)))).collect();
+        let numbers = [
+            0,
+            1,
+            5,
+            24,
+            512,
+            999,
+            1000,
+            1023,
+            1024,
+            1500,
+            3072,
+            1_000_000,
+            1_048_576,
+            u64::MAX >> 1,
+        ];
+        let suffixes = [
+            "n", "u", "m", "", "k", "M", "T", "E", "Ki", "Mi", "Gi", "Ei", "e-3", "e3", "e4", "e12",
+        ];
+        let texts =
+            numbers.iter().flat_map(|number| suffixes.map(|suffix| format!("{number}{suffix}")));
+        let amounts: Vec<_> =
+            texts.filter_map(|text| Some((Amount::parse(&text)?, Quantity::of(&text)))).collect();
         assert!(amounts.len() > 180, "{}", amounts.len());
         for (used, quantity) in &amounts {
             for (_, price) in &amounts {
                 let expected = quantity.plus(*price);
-                let expected = (expected <= Quantity::from_value(i64::MAX)).then(|| expected.to_string());
+                let expected =
+                    (expected <= Quantity::from_value(i64::MAX)).then(|| expected.to_string());
                 let sum = used.plus(amount_of(*price).unwrap());
                 assert_eq!(sum.map(|sum| sum.to_string()), expected, "{quantity} + {price}");
             }

@@ -25,7 +25,9 @@ pub(crate) async fn put(
     encoded: &EncodedObject,
 ) -> Result<Revision, WriteError> {
     let context = request.context;
-    let Some(demand) = demand else { return write::put(api, context, request.name, expect, encoded).await };
+    let Some(demand) = demand else {
+        return write::put(api, context, request.name, expect, encoded).await;
+    };
     let key = context.key(request.name);
     let action = Action::Put(encoded.payload(context.kind, key.as_bytes(), &*api.config.keyring));
     let command = ObjectCommand { key: key.into(), epoch: context.epoch, expect, action };

@@ -19,7 +19,10 @@ pub(super) async fn put(
     put: ObjectCommand,
 ) -> Result<Revision, WriteError> {
     request.context.require_confirmed().map_err(WriteError::Final)?;
-    let _turn = api.quota_queues.turn(&*api.store, &request.context.namespace, request.context.deadline).await?;
+    let _turn = api
+        .quota_queues
+        .turn(&*api.store, &request.context.namespace, request.context.deadline)
+        .await?;
     loop {
         let charges = ledger::current(api, request, demand).await?;
         if let Some(revision) = try_put(api, request, charges, &put).await? {
@@ -44,7 +47,9 @@ async fn try_put(
         charged.push(key);
     }
     let outcome = match charged.len() == wanted {
-        true => commit(&*api.store, Command::Object(put.clone()), request.context.deadline).await.map(Some),
+        true => commit(&*api.store, Command::Object(put.clone()), request.context.deadline)
+            .await
+            .map(Some),
         false => Ok(None),
     };
     // A write without an outcome may still be applied.
@@ -68,12 +73,18 @@ async fn settle(api: &Api, request: &Request<'_>, key: &[u8]) {
 }
 
 /// Writes a quota alone, with a change to its number of pending charges. Returns false when it has changed.
-async fn write_quota(api: &Api, request: &Request<'_>, charge: Charge, change: i64) -> Result<bool, WriteError> {
+async fn write_quota(
+    api: &Api,
+    request: &Request<'_>,
+    charge: Charge,
+    change: i64,
+) -> Result<bool, WriteError> {
     let mut quota = charge.quota();
     let metadata = quota.metadata_mut();
     let mut annotations = metadata.annotations().clone();
     metadata.remove(ObjectMeta::ANNOTATIONS);
-    let before = annotations.remove(PENDING_CHARGES).and_then(|count| count.as_str()?.parse::<i64>().ok());
+    let before =
+        annotations.remove(PENDING_CHARGES).and_then(|count| count.as_str()?.parse::<i64>().ok());
     if let pending @ 1.. = before.unwrap_or(0).saturating_add(change) {
         annotations.insert(PENDING_CHARGES, pending.to_string());
     }
@@ -81,7 +92,13 @@ async fn write_quota(api: &Api, request: &Request<'_>, charge: Charge, change: i
         metadata.set_annotations(annotations);
     }
     let is_outdated = || api.store.snapshot().get(&charge.over.key) != Some(&charge.over);
-    match commit(&*api.store, Command::Object(charge.command(api, request, &quota)?), request.context.deadline).await {
+    match commit(
+        &*api.store,
+        Command::Object(charge.command(api, request, &quota)?),
+        request.context.deadline,
+    )
+    .await
+    {
         Err(WriteError::Refused(_)) if is_outdated() => Ok(false),
         outcome => outcome.map(|_| true),
     }

@@ -18,15 +18,21 @@ const FETCH_LIMIT: Duration = Duration::from_secs(30);
 /// How far the issuer's clock may be ahead, as in Kubernetes.
 const LEEWAY_S: f64 = 60.0;
 
-pub(in crate::authentication) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, TokenError> {
+pub(in crate::authentication) async fn authenticate(
+    check: &mut TokenCheck<'_>,
+) -> Result<Bearer, TokenError> {
     let (api, token) = (check.api, Unverified::parse(check.token).ok_or(TokenError::Foreign)?);
     let configuration = api.config.access.authentication.current();
     let mut providers = configuration.jwt.iter();
-    let provider =
-        providers.find(|provider| token.claims["iss"] == provider.issuer.url.as_str()).ok_or(TokenError::Foreign)?;
+    let provider = providers
+        .find(|provider| token.claims["iss"] == provider.issuer.url.as_str())
+        .ok_or(TokenError::Foreign)?;
     let fetch = async {
         let keys = fetch_keys(api, &provider.issuer).await;
-        keys.inspect_err(|why| tracing::warn!(issuer = provider.issuer.url, why, "cannot fetch the issuer's keys")).ok()
+        keys.inspect_err(|why| {
+            tracing::warn!(issuer = provider.issuer.url, why, "cannot fetch the issuer's keys")
+        })
+        .ok()
     };
     let identity = match provider.keys.verifies(&token, fetch).await {
         true => identity(provider, &token.claims, api.now_us() as f64 / 1e6),
@@ -41,7 +47,8 @@ fn identity(provider: &Provider, claims: &Value, now_s: f64) -> Result<Identity,
         return Err(format!("expected audience in {wanted:?} got {found:?}"));
     }
     // Some issuers write numbers as text.
-    let seconds = |claim: &str| claims[claim].as_f64().or_else(|| claims[claim].as_str()?.parse().ok());
+    let seconds =
+        |claim: &str| claims[claim].as_f64().or_else(|| claims[claim].as_str()?.parse().ok());
     if seconds("exp").filter(|at_s| at_s.is_finite()).is_none_or(|at_s| at_s < now_s) {
         return Err("token is expired".to_owned());
     }
@@ -59,7 +66,9 @@ async fn fetch_keys(api: &Api, issuer: &Issuer) -> Result<Arc<[Value]>, String> 
     let discovery = fetch(api, issuer, issuer.discovery_url.as_ref().unwrap_or(&usual)).await?;
     let location = text(&discovery, "jwks_uri");
     if discovery["issuer"] != issuer.url.as_str() || !location.starts_with("https://") {
-        return Err("the discovery document must name this issuer, and a jwks_uri with https".to_owned());
+        return Err(
+            "the discovery document must name this issuer, and a jwks_uri with https".to_owned()
+        );
     }
     let set = fetch(api, issuer, location).await?;
     Ok(set["keys"].as_array().ok_or("the key set has no keys")?.iter().cloned().collect())
@@ -67,8 +76,12 @@ async fn fetch_keys(api: &Api, issuer: &Issuer) -> Result<Arc<[Value]>, String> 
 
 async fn fetch(api: &Api, issuer: &Issuer, url: &str) -> Result<Value, String> {
     let endpoint = Endpoint::from_url(url).map_err(|error| error.to_string())?;
-    let endpoint =
-        issuer.certificate_authority.iter().map(|pem| pem.clone().into()).fold(endpoint, Endpoint::with_ca_bundle);
-    let body = endpoint.get(api, "*/*", FETCH_LIMIT).await.map_err(|error| format!("{url}: {error}"))?;
+    let endpoint = issuer
+        .certificate_authority
+        .iter()
+        .map(|pem| pem.clone().into())
+        .fold(endpoint, Endpoint::with_ca_bundle);
+    let body =
+        endpoint.get(api, "*/*", FETCH_LIMIT).await.map_err(|error| format!("{url}: {error}"))?;
     api_json::from_slice(&body).map_err(|error| format!("{url}: {error}"))
 }

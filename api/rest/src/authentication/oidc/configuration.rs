@@ -43,7 +43,9 @@ impl ActiveAuthentication {
             return Err(AnonymousChanged);
         }
         for provider in &mut next.jwt {
-            if let Some(known) = current.jwt.iter().find(|known| known.issuer.has_same_keys(&provider.issuer)) {
+            if let Some(known) =
+                current.jwt.iter().find(|known| known.issuer.has_same_keys(&provider.issuer))
+            {
                 provider.keys = known.keys.clone();
             }
         }
@@ -109,7 +111,9 @@ impl FromStr for AuthenticationConfiguration {
             ("apiserver.config.k8s.io", "AuthenticationConfiguration"),
             |read: &Self| {
                 read.jwt.iter().enumerate().try_for_each(|(index, provider)| {
-                    provider.validate(&read.jwt[..index]).map_err(|fault| format!("jwt[{index}].{fault}"))
+                    provider
+                        .validate(&read.jwt[..index])
+                        .map_err(|fault| format!("jwt[{index}].{fault}"))
                 })
             },
         )
@@ -120,7 +124,9 @@ impl AuthenticationConfiguration {
     /// Whether a path may be asked for without credentials.
     pub(crate) fn admits_anonymous(&self, path: &str) -> bool {
         self.anonymous.as_ref().is_none_or(|Anonymous { enabled, conditions }| {
-            *enabled && (conditions.is_empty() || conditions.iter().any(|condition| condition.path == path))
+            *enabled
+                && (conditions.is_empty()
+                    || conditions.iter().any(|condition| condition.path == path))
         })
     }
 }
@@ -128,7 +134,8 @@ impl AuthenticationConfiguration {
 impl Provider {
     fn validate(&self, earlier: &[Self]) -> Result<(), &'static str> {
         let issuer = &self.issuer;
-        if !issuer.discovery_url.iter().chain([&issuer.url]).all(|url| url.starts_with("https://")) {
+        if !issuer.discovery_url.iter().chain([&issuer.url]).all(|url| url.starts_with("https://"))
+        {
             Err("issuer: URL scheme must be https")
         } else if earlier.iter().any(|other| other.issuer.url == issuer.url) {
             Err("issuer.url: Duplicate value")

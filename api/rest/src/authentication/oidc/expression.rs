@@ -19,12 +19,15 @@ impl Expression {
 
     fn read<'de, D: Deserializer<'de>>(variable: &'static str, from: D) -> Result<Self, D::Error> {
         let source = String::deserialize(from)?;
-        let compiled = Env::new().variable(variable, Type::map(Type::String, Type::Dyn)).compile(&source);
+        let compiled =
+            Env::new().variable(variable, Type::map(Type::String, Type::Dyn)).compile(&source);
         Ok(Self { source, variable, program: compiled.map_err(de::Error::custom)? })
     }
 
     pub(super) fn evaluate(&self, input: &Value) -> Result<Value, String> {
-        let result = self.program.eval(&[(self.variable, Val::json(input))], &mut Budget::new(CALL_COST_MAX));
+        let result = self
+            .program
+            .eval(&[(self.variable, Val::json(input))], &mut Budget::new(CALL_COST_MAX));
         result
             .and_then(|result| result.to_json())
             .map_err(|error| format!("expression '{}' resulted in error: {error}", self.source))

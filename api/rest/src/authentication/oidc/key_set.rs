@@ -57,7 +57,9 @@ impl KeySet {
         let fits = |key: &&Value| {
             key["use"] != "enc"
                 && ["kid", "alg"].into_iter().all(|field| {
-                    text(key, field).is_empty() || text(header, field).is_empty() || key[field] == header[field]
+                    text(key, field).is_empty()
+                        || text(header, field).is_empty()
+                        || key[field] == header[field]
                 })
         };
         keys.iter().filter(fits).any(|key| verify(key, token).is_some())
@@ -68,15 +70,18 @@ impl KeySet {
 fn verify(key: &Value, token: &Unverified<'_>) -> Option<()> {
     let (message, signature) = (token.message.as_bytes(), &token.signature);
     let bytes = |field| URL_SAFE_NO_PAD.decode(text(key, field).trim_end_matches('=')).ok();
-    let number = |field| Some(bytes(field)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<u8>>());
+    let number =
+        |field| Some(bytes(field)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<u8>>());
     let rsa = |algorithm, scheme| {
         let (n, e) = (number("n")?, number("e")?);
-        let is_signed = RsaPublicKeyComponents { n: &n, e: &e }.verify(algorithm, message, signature).is_ok();
+        let is_signed =
+            RsaPublicKeyComponents { n: &n, e: &e }.verify(algorithm, message, signature).is_ok();
         (is_signed || short_rsa::verify((&n, &e), scheme, message, signature)).then_some(())
     };
     // The first byte says that both coordinates follow.
     let point = || Some([vec![4], bytes("x")?, bytes("y")?].concat());
-    let ecdsa = |algorithm| UnparsedPublicKey::new(algorithm, point()?).verify(message, signature).ok();
+    let ecdsa =
+        |algorithm| UnparsedPublicKey::new(algorithm, point()?).verify(message, signature).ok();
     match (text(key, "kty"), text(&token.header, "alg")) {
         ("RSA", "RS256") => rsa(&algorithms::RSA_PKCS1_2048_8192_SHA256, (Padding::Pkcs1, &SHA256)),
         ("RSA", "RS384") => rsa(&algorithms::RSA_PKCS1_2048_8192_SHA384, (Padding::Pkcs1, &SHA384)),
@@ -107,8 +112,16 @@ mod tests {
                 continue;
             }
             let mut token = Unverified::parse(line).unwrap();
-            assert_eq!(verify(&key, &token).is_some(), token.claims["accepted"] == true, "{}", token.header);
-            assert_eq!(verify(&key, &Unverified { message: "other", ..Unverified::parse(line).unwrap() }), None);
+            assert_eq!(
+                verify(&key, &token).is_some(),
+                token.claims["accepted"] == true,
+                "{}",
+                token.header
+            );
+            assert_eq!(
+                verify(&key, &Unverified { message: "other", ..Unverified::parse(line).unwrap() }),
+                None
+            );
             token.signature[9] ^= 1;
             assert_eq!(verify(&key, &token), None);
             checked += 1;

@@ -53,23 +53,35 @@ pub(super) struct UserRule {
 impl ClaimMappings {
     pub(super) fn validate(&self, rules: &[ClaimRule]) -> Result<(), &'static str> {
         let Self { username, groups, uid, extra } = self;
-        let is_reserved =
-            |domain: &str| [".k8s.io", ".kubernetes.io"].iter().any(|end| format!(".{domain}").ends_with(end));
+        let is_reserved = |domain: &str| {
+            [".k8s.io", ".kubernetes.io"].iter().any(|end| format!(".{domain}").ends_with(end))
+        };
         let of_rules = rules.iter().flat_map(|rule| &rule.expression);
-        let mut expressions =
-            of_rules.chain(&username.expression).chain(extra.iter().map(|extra| &extra.value_expression));
+        let mut expressions = of_rules
+            .chain(&username.expression)
+            .chain(extra.iter().map(|extra| &extra.value_expression));
         if username.claim.is_none() && username.expression.is_none() {
             Err("claimMappings.username: claim or expression is required")
-        } else if [username, groups, uid].iter().any(|mapping| mapping.claim.is_some() && mapping.expression.is_some())
+        } else if [username, groups, uid]
+            .iter()
+            .any(|mapping| mapping.claim.is_some() && mapping.expression.is_some())
         {
             Err("claimMappings: claim and expression can't both be set")
         } else if [username, groups].iter().any(|mapping| mapping.has_wrong_prefix()) {
             Err("claimMappings: prefix is required with claim, and only with it; it may be empty")
-        } else if extra.iter().any(|extra| extra.key.split_once('/').is_none_or(|(domain, _)| is_reserved(domain))) {
-            Err("claimMappings.extra: a key must be a domain-prefixed path, outside k8s.io and kubernetes.io")
+        } else if extra
+            .iter()
+            .any(|extra| extra.key.split_once('/').is_none_or(|(domain, _)| is_reserved(domain)))
+        {
+            Err(
+                "claimMappings.extra: a key must be a domain-prefixed path, outside k8s.io and kubernetes.io",
+            )
         } else if rules.iter().any(|rule| rule.claim.is_empty() == rule.expression.is_none()) {
             Err("claimValidationRules: exactly one of claim and expression is required")
-        } else if username.expression.as_ref().is_some_and(|name| name.source.contains("claims.email"))
+        } else if username
+            .expression
+            .as_ref()
+            .is_some_and(|name| name.source.contains("claims.email"))
             && !expressions.any(|expression| expression.source.contains("email_verified"))
         {
             Err("claimMappings.username: claims.email_verified must be used where claims.email is")
@@ -79,20 +91,29 @@ impl ClaimMappings {
     }
 
     pub(super) fn identity(&self, claims: &Value) -> Result<Identity, String> {
-        if self.username.claim.as_deref() == Some("email") && claims.get("email_verified").is_some_and(|is| *is != true)
+        if self.username.claim.as_deref() == Some("email")
+            && claims.get("email_verified").is_some_and(|is| *is != true)
         {
             return Err("email not verified".to_owned());
         }
-        let [user] = self.username.values(claims)?.try_into().map_err(|_| "the username must be one string")?;
+        let [user] = self
+            .username
+            .values(claims)?
+            .try_into()
+            .map_err(|_| "the username must be one string")?;
         let uid = self.uid.values(claims)?.pop().unwrap_or_default();
         let mut identity = Identity { uid, ..Identity::new(user, self.groups.values(claims)?) };
         for ExtraMapping { key, value_expression } in &self.extra {
             identity.extra.extend(
-                strings(&value_expression.evaluate(claims)?, "")?.into_iter().map(|value| (key.clone(), value)),
+                strings(&value_expression.evaluate(claims)?, "")?
+                    .into_iter()
+                    .map(|value| (key.clone(), value)),
             );
         }
         let id = claims["jti"].as_str().map(|id| format!("JTI={id}"));
-        identity.extra.extend(id.map(|id| ("authentication.kubernetes.io/credential-id".to_owned(), id)));
+        identity
+            .extra
+            .extend(id.map(|id| ("authentication.kubernetes.io/credential-id".to_owned(), id)));
         Ok(identity)
     }
 }
@@ -117,7 +138,9 @@ pub(super) fn strings(value: &Value, prefix: &str) -> Result<Vec<String>, String
     let given = items.iter().filter(|item| !item.is_null() && **item != "");
     given
         .map(|item| {
-            item.as_str().map(|text| format!("{prefix}{text}")).ok_or_else(|| format!("{item} is not a string"))
+            item.as_str()
+                .map(|text| format!("{prefix}{text}"))
+                .ok_or_else(|| format!("{item} is not a string"))
         })
         .collect()
 }

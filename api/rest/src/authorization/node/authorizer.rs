@@ -35,16 +35,22 @@ enum Condition {
 fn condition(node: &str, a: Attributes<'_>) -> Condition {
     use Condition::{Always, Assigned, NeededByPod, Never};
     let when = |holds: bool, otherwise| if holds { Always } else { Never(otherwise) };
-    let selects_own = || required_value(a.field_selector, "spec.nodeName").is_some_and(|name| name == node);
+    let selects_own =
+        || required_value(a.field_selector, "spec.nodeName").is_some_and(|name| name == node);
     let is_own = a.subresource.is_empty()
-        && (a.verb == "create" || (a.name == node && matches!(a.verb, "get" | "update" | "patch" | "delete")));
+        && (a.verb == "create"
+            || (a.name == node && matches!(a.verb, "get" | "update" | "patch" | "delete")));
     match (a.group, a.plural) {
-        ("", "secrets" | "configmaps") if !a.is_read() => Never("can only read resources of this type"),
+        ("", "secrets" | "configmaps") if !a.is_read() => {
+            Never("can only read resources of this type")
+        }
         ("", "secrets" | "configmaps") if a.namespace.is_empty() => {
             Never("can only read namespaced object of this type")
         }
         ("", "secrets" | "configmaps") => NeededByPod,
-        ("", "persistentvolumeclaims") if matches!((a.subresource, a.verb), ("status", "update" | "patch")) => {
+        ("", "persistentvolumeclaims")
+            if matches!((a.subresource, a.verb), ("status", "update" | "patch")) =>
+        {
             NeededByPod
         }
         ("", "serviceaccounts") if (a.subresource, a.verb) == ("token", "create") => NeededByPod,
@@ -66,11 +72,15 @@ fn condition(node: &str, a: Attributes<'_>) -> Condition {
         }
         ("", "nodes") => match (a.subresource, a.verb) {
             ("", "create") | ("" | "status", "update" | "patch") => Always,
-            ("", "get" | "list" | "watch") => when(a.name == node, "can only read its own Node object"),
+            ("", "get" | "list" | "watch") => {
+                when(a.name == node, "can only read its own Node object")
+            }
             _ => Never(""),
         },
         ("", "pods") => match (a.subresource, a.verb) {
-            ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create") => Always,
+            ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create") => {
+                Always
+            }
             ("", "list" | "watch") if selects_own() => Always,
             ("", "list" | "watch") if a.name.is_empty() => {
                 Never("can only list/watch pods with spec.nodeName field selector")
@@ -82,7 +92,9 @@ fn condition(node: &str, a: Attributes<'_>) -> Condition {
             ("", "create") => Always,
             ("", "get" | "update" | "patch" | "delete") => Assigned,
             ("", "list" | "watch" | "deletecollection") if selects_own() => Always,
-            _ => Never("can only list/watch/deletecollection resourceslices with nodeName field selector"),
+            _ => Never(
+                "can only list/watch/deletecollection resourceslices with nodeName field selector",
+            ),
         },
         ("certificates.k8s.io", "podcertificaterequests") => match (a.subresource, a.verb) {
             ("", "create") => Always,
@@ -99,14 +111,25 @@ pub(crate) fn always_allows(node: &str, attributes: Attributes<'_>) -> bool {
     !node.is_empty() && condition(node, attributes) == Condition::Always
 }
 
-pub(crate) fn decide(graph: &LazyIndex<Graph>, snapshot: &Snapshot, node: &str, a: Attributes<'_>) -> Decision {
+pub(crate) fn decide(
+    graph: &LazyIndex<Graph>,
+    snapshot: &Snapshot,
+    node: &str,
+    a: Attributes<'_>,
+) -> Decision {
     let is_related = match condition(node, a) {
-        _ if node.is_empty() => return Decision::no_opinion("unknown node for user \"system:node:\""),
+        _ if node.is_empty() => {
+            return Decision::no_opinion("unknown node for user \"system:node:\"");
+        }
         Condition::Always => true,
         Condition::Never(reason) => return Decision::no_opinion(reason),
         _ if a.name.is_empty() => return Decision::no_opinion("No Object name found"),
-        Condition::NeededByPod => graph.read(snapshot).connects(node, a.plural, a.namespace, a.name),
-        Condition::Assigned => stored(snapshot, a).is_some_and(|object| assigned_node(a.plural, &object) == Some(node)),
+        Condition::NeededByPod => {
+            graph.read(snapshot).connects(node, a.plural, a.namespace, a.name)
+        }
+        Condition::Assigned => {
+            stored(snapshot, a).is_some_and(|object| assigned_node(a.plural, &object) == Some(node))
+        }
     };
     if is_related {
         return Decision::allow("");

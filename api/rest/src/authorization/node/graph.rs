@@ -32,9 +32,12 @@ impl Graph {
     /// Whether a pod of a node needs an object.
     pub(super) fn connects(&self, node: &str, plural: &str, namespace: &str, name: &str) -> bool {
         let object = vertex(plural, namespace, name);
-        let is_on_node = |object: &Vertex| self.to_nodes.contains_key(&(object.clone(), node.into()));
-        let edges = self.to_claims.range((object.clone(), Vertex::default())..).map(|(edge, _)| edge);
-        is_on_node(&object) || edges.take_while(|(from, _)| *from == object).any(|(_, claim)| is_on_node(claim))
+        let is_on_node =
+            |object: &Vertex| self.to_nodes.contains_key(&(object.clone(), node.into()));
+        let edges =
+            self.to_claims.range((object.clone(), Vertex::default())..).map(|(edge, _)| edge);
+        is_on_node(&object)
+            || edges.take_while(|(from, _)| *from == object).any(|(_, claim)| is_on_node(claim))
     }
 }
 
@@ -44,8 +47,14 @@ impl Index for Graph {
     fn apply(&mut self, prefix: &str, old: Option<&Entry>, new: Option<&Entry>) {
         let counts = if prefix == PODS { &mut self.to_nodes } else { &mut self.to_claims };
         let edges = |entry: Option<&Entry>| {
-            let object: Value = entry.and_then(|entry| api_json::from_slice(&entry.value()).ok()).unwrap_or_default();
-            if prefix == PODS { edges_of_pod(Pod::of(&object)) } else { edges_of_volume(PersistentVolume::of(&object)) }
+            let object: Value = entry
+                .and_then(|entry| api_json::from_slice(&entry.value()).ok())
+                .unwrap_or_default();
+            if prefix == PODS {
+                edges_of_pod(Pod::of(&object))
+            } else {
+                edges_of_volume(PersistentVolume::of(&object))
+            }
         };
         for edge in edges(new) {
             *counts.entry(edge).or_default() += 1;
@@ -79,7 +88,9 @@ fn edges_of_volume(volume: &PersistentVolume) -> Vec<Edge> {
     let home = claim.namespace();
     let claim = vertex("persistentvolumeclaims", home, claim.name());
     references::secrets_of_volume(volume.spec())
-        .map(|(namespace, name)| vertex("secrets", if namespace.is_empty() { home } else { namespace }, name))
+        .map(|(namespace, name)| {
+            vertex("secrets", if namespace.is_empty() { home } else { namespace }, name)
+        })
         .chain([vertex("persistentvolumes", "", volume.metadata().name())])
         .map(|object| (object, claim.clone()))
         .collect()

@@ -16,7 +16,11 @@ pub(super) fn of_pod(pod: &Pod) -> Vec<(&'static str, String)> {
         for source in container.env_from() {
             add("configmaps", source.config_map_ref().name());
         }
-        for key in container.env().iter().filter_map(|variable| variable.value_from().config_map_key_ref().present()) {
+        for key in container
+            .env()
+            .iter()
+            .filter_map(|variable| variable.value_from().config_map_key_ref().present())
+        {
             add("configmaps", key.name());
         }
     }
@@ -26,10 +30,19 @@ pub(super) fn of_pod(pod: &Pod) -> Vec<(&'static str, String)> {
         if volume.ephemeral().is_present() {
             add("persistentvolumeclaims", &format!("{}-{}", pod.metadata().name(), volume.name()));
         }
-        volume.projected().sources().iter().for_each(|source| add("configmaps", source.config_map().name()));
+        volume
+            .projected()
+            .sources()
+            .iter()
+            .for_each(|source| add("configmaps", source.config_map().name()));
     }
-    spec.resource_claims().iter().for_each(|claim| add("resourceclaims", claim.resource_claim_name()));
-    status.resource_claim_statuses().iter().for_each(|claim| add("resourceclaims", claim.resource_claim_name()));
+    spec.resource_claims()
+        .iter()
+        .for_each(|claim| add("resourceclaims", claim.resource_claim_name()));
+    status
+        .resource_claim_statuses()
+        .iter()
+        .for_each(|claim| add("resourceclaims", claim.resource_claim_name()));
     add("resourceclaims", status.extended_resource_claim_status().resource_claim_name());
     found
 }
@@ -48,7 +61,11 @@ pub(super) fn secrets_of_volume(spec: &PersistentVolumeSpec) -> impl Iterator<It
         spec.scale_io().secret_ref(),
     ];
     let (azure, storageos) = (spec.azure_file(), spec.storageos().secret_ref());
-    let others = [(azure.secret_namespace(), azure.secret_name()), (storageos.namespace(), storageos.name())];
-    let all = references.into_iter().map(|secret| (secret.namespace(), secret.name())).chain(others);
+    let others = [
+        (azure.secret_namespace(), azure.secret_name()),
+        (storageos.namespace(), storageos.name()),
+    ];
+    let all =
+        references.into_iter().map(|secret| (secret.namespace(), secret.name())).chain(others);
     all.filter(|(_, name)| !name.is_empty())
 }

@@ -41,7 +41,10 @@ impl<'a> Rbac<'a> {
     pub(crate) fn opens_objects_to_anonymous(self) -> bool {
         let anonymous = Identity::anonymous();
         self.stored.namespaces().chain([""]).any(|namespace| {
-            let roles = self.stored.grants(&anonymous, namespace).filter_map(|(role, _)| self.role(namespace, role));
+            let roles = self
+                .stored
+                .grants(&anonymous, namespace)
+                .filter_map(|(role, _)| self.role(namespace, role));
             roles.flatten().any(Rule::is_about_objects)
         })
     }
@@ -57,11 +60,17 @@ impl<'a> Rbac<'a> {
                 None => missing.push(role),
             }
         }
-        Decision::no_opinion(not_found(&missing).map(|why| format!("RBAC: {why}")).unwrap_or_default())
+        Decision::no_opinion(
+            not_found(&missing).map(|why| format!("RBAC: {why}")).unwrap_or_default(),
+        )
     }
 
     /// All rules of a user in a namespace, and a message about bound roles that do not exist.
-    pub(crate) fn rules_of(self, identity: &'a Identity, namespace: &'a str) -> (Vec<Rule>, Option<String>) {
+    pub(crate) fn rules_of(
+        self,
+        identity: &'a Identity,
+        namespace: &'a str,
+    ) -> (Vec<Rule>, Option<String>) {
         let (mut all, mut missing) = (Vec::new(), Vec::new());
         for (role, _) in self.grants(identity, namespace) {
             match self.role(namespace, role) {
@@ -72,8 +81,14 @@ impl<'a> Rbac<'a> {
         (all, not_found(&missing))
     }
 
-    fn grants(self, identity: &'a Identity, namespace: &'a str) -> impl Iterator<Item = (&'a RoleRef, &'a Grant)> {
-        std::iter::once(self.stored).chain(self.defaults).flat_map(|policy| policy.grants(identity, namespace))
+    fn grants(
+        self,
+        identity: &'a Identity,
+        namespace: &'a str,
+    ) -> impl Iterator<Item = (&'a RoleRef, &'a Grant)> {
+        std::iter::once(self.stored)
+            .chain(self.defaults)
+            .flat_map(|policy| policy.grants(identity, namespace))
     }
 }
 
@@ -103,14 +118,18 @@ mod tests {
     fn a_decision_among_5000_bindings_takes_two_microseconds() {
         let mut policy = Policy::default();
         default_policy::objects().iter().for_each(|object| policy.insert(object));
-        let accounts: Vec<_> = (0..5000).map(|n| (format!("team-{}", n % 500), format!("app-{n}"))).collect();
+        let accounts: Vec<_> =
+            (0..5000).map(|n| (format!("team-{}", n % 500), format!("app-{n}"))).collect();
         for (namespace, name) in &accounts {
             policy.insert(&json!({
                 "metadata": {"namespace": namespace, "name": name}, "roleRef": {"kind": "ClusterRole", "name": "edit"},
                 "subjects": [{"kind": "ServiceAccount", "name": name}],
             }));
         }
-        let users: Vec<_> = accounts.iter().map(|(home, name)| (home, Identity::of_account(home, name, ""))).collect();
+        let users: Vec<_> = accounts
+            .iter()
+            .map(|(home, name)| (home, Identity::of_account(home, name, "")))
+            .collect();
         for (plural, is_allowed) in [("pods", true), ("nodes", false)] {
             let begun = Instant::now();
             for (namespace, user) in users.iter().cycle().take(100_000) {

@@ -14,22 +14,26 @@ use api_types::{Field, ListOf, View, fill, typed};
 use super::policy::DEFAULT_LABEL;
 use super::rule::{Rule, uncovered};
 
-const TABLES: [&str; 2] = [include_str!("default_policy.txt"), include_str!("controller_policy.txt")];
+const TABLES: [&str; 2] =
+    [include_str!("default_policy.txt"), include_str!("controller_policy.txt")];
 /// An object with `false` in this annotation is left as it is.
 const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 
 /// All default objects. Aggregated roles have their rules already, so that a new cluster does not wait for the controller.
 pub(crate) fn objects() -> Vec<Value> {
     let mut objects = Vec::new();
-    let mut lines = TABLES.into_iter().flat_map(str::lines).filter(|line| !line.starts_with('#')).peekable();
+    let mut lines =
+        TABLES.into_iter().flat_map(str::lines).filter(|line| !line.starts_with('#')).peekable();
     while let Some(head) = lines.next() {
-        let body = std::iter::from_fn(|| lines.next_if(|line| line.starts_with(' '))).map(str::trim);
+        let body =
+            std::iter::from_fn(|| lines.next_if(|line| line.starts_with(' '))).map(str::trim);
         objects.push(object(head, body));
     }
     // Backwards, for view is a part of edit, and edit of admin.
     for index in (0..objects.len()).rev() {
         if let Some(rules) = aggregated_rules(&objects[index], objects.iter()) {
-            ClusterRole::of_mut(&mut objects[index]).set_rules(ListOf::<PolicyRule>::from_json(rules.into()));
+            ClusterRole::of_mut(&mut objects[index])
+                .set_rules(ListOf::<PolicyRule>::from_json(rules.into()));
         }
     }
     objects
@@ -44,7 +48,8 @@ pub(crate) fn rules_of(cluster_role: &str) -> Vec<Rule> {
 
 fn object<'a>(head: &str, body: impl Iterator<Item = &'a str>) -> Value {
     let mut words = head.split(' ');
-    let (kind, (namespace, name)) = (words.next().unwrap_or_default(), split_name(words.next().unwrap_or_default()));
+    let (kind, (namespace, name)) =
+        (words.next().unwrap_or_default(), split_name(words.next().unwrap_or_default()));
     let mut object = typed!(PartialObjectMetadata { kind, metadata: { name } });
     if let Some(namespace) = namespace {
         object.metadata_mut().set_namespace(namespace);
@@ -53,7 +58,8 @@ fn object<'a>(head: &str, body: impl Iterator<Item = &'a str>) -> Value {
     let mut options = words.map(|option| option.split_once('='));
     if let Some(role_kind) = kind.strip_suffix("Binding") {
         let role = options.find_map(|option| option).map_or(name, |(_, role)| role);
-        let (mut binding, subjects) = (RoleBinding::from_json(object.into_json()), Vec::from_iter(body.map(subject)));
+        let (mut binding, subjects) =
+            (RoleBinding::from_json(object.into_json()), Vec::from_iter(body.map(subject)));
         fill!(binding, role_ref: { api_group: ROLE.group, kind: role_kind, name: role }, subjects);
         return binding.into_json();
     }
@@ -62,7 +68,9 @@ fn object<'a>(head: &str, body: impl Iterator<Item = &'a str>) -> Value {
     let label = |role: &str| format!("{}/aggregate-to-{role}", ROLE.group);
     for option in options {
         match option {
-            Some((_, gathering)) => role.metadata_mut().labels_mut().insert(label(gathering), "true"),
+            Some((_, gathering)) => {
+                role.metadata_mut().labels_mut().insert(label(gathering), "true")
+            }
             None => {
                 fill!(role, aggregation_rule: { cluster_role_selectors: [{ match_labels: { label(name) => "true" } }] });
             }
@@ -93,11 +101,17 @@ fn subject(line: &str) -> Subject {
 fn rule(line: &str) -> PolicyRule {
     let fields: &[_] = match line.split(' ').count() {
         2 => &[PolicyRule::VERBS, PolicyRule::NON_RESOURCE_URLS],
-        _ => &[PolicyRule::VERBS, PolicyRule::API_GROUPS, PolicyRule::RESOURCES, PolicyRule::RESOURCE_NAMES],
+        _ => &[
+            PolicyRule::VERBS,
+            PolicyRule::API_GROUPS,
+            PolicyRule::RESOURCES,
+            PolicyRule::RESOURCE_NAMES,
+        ],
     };
     let mut rule = PolicyRule::default();
     for (field, list) in fields.iter().zip(line.split(' ')) {
-        rule.entry(*field).extend(list.split(',').map(|item| if item == "core" { "" } else { item }));
+        rule.entry(*field)
+            .extend(list.split(',').map(|item| if item == "core" { "" } else { item }));
     }
     rule
 }
@@ -105,7 +119,9 @@ fn rule(line: &str) -> PolicyRule {
 /// A stored object with the rules, subjects and labels that it lacks of its default; `None` when it stays as it is.
 pub(crate) fn reconciled(stored: &Value, default: &Value) -> Option<Value> {
     let (mut binding, wanted) = (RoleBinding::of(stored).clone(), RoleBinding::of(default));
-    if binding.metadata().annotations().at(AUTOUPDATE) == "false" || binding.role_ref() != wanted.role_ref() {
+    if binding.metadata().annotations().at(AUTOUPDATE) == "false"
+        || binding.role_ref() != wanted.role_ref()
+    {
         return None;
     }
     for field in [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS] {
@@ -118,7 +134,11 @@ pub(crate) fn reconciled(stored: &Value, default: &Value) -> Option<Value> {
     add(&mut binding, RoleBinding::SUBJECTS, wanted.subjects());
     let mut role = ClusterRole::from_json(binding.into_json());
     if let Some(rule) = ClusterRole::of(default).aggregation_rule().present() {
-        add(role.aggregation_rule_mut(), AggregationRule::CLUSTER_ROLE_SELECTORS, rule.cluster_role_selectors());
+        add(
+            role.aggregation_rule_mut(),
+            AggregationRule::CLUSTER_ROLE_SELECTORS,
+            rule.cluster_role_selectors(),
+        );
     } else {
         let missing = uncovered(&Rule::all_of(stored), &Rule::all_of(default));
         add(&mut role, ClusterRole::RULES, &missing.iter().map(Rule::to_view).collect::<Vec<_>>());
@@ -128,7 +148,8 @@ pub(crate) fn reconciled(stored: &Value, default: &Value) -> Option<Value> {
 
 /// Appends the items that a list lacks.
 fn add<S: View, T: View>(object: &mut S, field: Field<S, ListOf<T>>, wanted: &[T]) {
-    let missing: Vec<&T> = wanted.iter().filter(|item| !object.get(field).as_slice().contains(item)).collect();
+    let missing: Vec<&T> =
+        wanted.iter().filter(|item| !object.get(field).as_slice().contains(item)).collect();
     if !missing.is_empty() {
         object.entry(field).extend(missing);
     }
@@ -157,7 +178,11 @@ mod tests {
             ("get /logs/*", "get /logs/a/*", true),
             ("get /logs/a", "get /logs/*", false),
         ] {
-            assert_eq!(uncovered(&rules(held), &rules(wanted)).is_empty(), is_covered, "{held} | {wanted}");
+            assert_eq!(
+                uncovered(&rules(held), &rules(wanted)).is_empty(),
+                is_covered,
+                "{held} | {wanted}"
+            );
         }
     }
 

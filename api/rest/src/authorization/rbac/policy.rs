@@ -84,8 +84,8 @@ impl Policy {
         let scope = self.scope_mut(namespace);
         if !binding.role_ref().is_present() {
             scope.roles.insert(name.into(), Rule::all_of(object));
-            self.has_defaults |=
-                (namespace, name) == ("", LAST_DEFAULT) && metadata.labels().contains_key(DEFAULT_LABEL);
+            self.has_defaults |= (namespace, name) == ("", LAST_DEFAULT)
+                && metadata.labels().contains_key(DEFAULT_LABEL);
             return;
         }
         for subject in subjects(binding) {
@@ -115,7 +115,11 @@ impl Policy {
     }
 
     fn scope_mut(&mut self, namespace: &str) -> &mut Scope {
-        if namespace.is_empty() { &mut self.cluster } else { self.namespaces.entry(namespace.into()).or_default() }
+        if namespace.is_empty() {
+            &mut self.cluster
+        } else {
+            self.namespaces.entry(namespace.into()).or_default()
+        }
     }
 
     /// The namespaces that have roles or bindings.
@@ -125,7 +129,8 @@ impl Policy {
 
     /// The rules of the role that a binding in a namespace refers to.
     pub(super) fn role(&self, namespace: &str, role: &RoleRef) -> Option<&[Rule]> {
-        let scope = if role.is_cluster_wide { &self.cluster } else { self.namespaces.get(namespace)? };
+        let scope =
+            if role.is_cluster_wide { &self.cluster } else { self.namespaces.get(namespace)? };
         scope.roles.get(&role.name).map(Vec::as_slice)
     }
 
@@ -137,7 +142,12 @@ impl Policy {
     ) -> impl Iterator<Item = (&'a RoleRef, &'a Grant)> {
         let of_scope = move |scope: &'a Scope| {
             let of_groups = identity.all_groups().filter_map(|group| scope.groups.get(group));
-            scope.users.get(identity.user.as_str()).into_iter().chain(of_groups).flat_map(one_for_each_role)
+            scope
+                .users
+                .get(identity.user.as_str())
+                .into_iter()
+                .chain(of_groups)
+                .flat_map(one_for_each_role)
         };
         let scopes = std::iter::once(&self.cluster).chain(self.namespaces.get(namespace));
         scopes.flat_map(of_scope).map(|grant| (&grant.binding.role, grant))
@@ -146,7 +156,9 @@ impl Policy {
 
 fn one_for_each_role(grants: &Grants) -> impl Iterator<Item = &Grant> {
     let mut last = None;
-    grants.keys().filter(move |grant| last.replace(&grant.binding.role) != Some(&grant.binding.role))
+    grants
+        .keys()
+        .filter(move |grant| last.replace(&grant.binding.role) != Some(&grant.binding.role))
 }
 
 impl Index for Policy {
@@ -189,7 +201,9 @@ fn subjects(binding: &RoleBinding) -> impl Iterator<Item = Subject> {
         let (kind, name) = (subject.kind(), subject.name());
         let home = Some(subject.namespace()).filter(|own| !own.is_empty()).unwrap_or(namespace);
         let (name, shown) = match kind {
-            "ServiceAccount" => (format!("system:serviceaccount:{home}:{name}"), format!("{name}/{home}")),
+            "ServiceAccount" => {
+                (format!("system:serviceaccount:{home}:{name}"), format!("{name}/{home}"))
+            }
             _ => (name.to_owned(), name.to_owned()),
         };
         let grant = Grant { binding: shared.clone(), subject: format!("{kind} {shown:?}").into() };

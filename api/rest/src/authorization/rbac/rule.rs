@@ -48,9 +48,12 @@ impl Rule {
     }
 
     pub(crate) fn allows(&self, a: &Attributes<'_>) -> bool {
-        let has = |list: &Names, wanted: &str| list.iter().any(|item| &**item == wanted || &**item == "*");
+        let has = |list: &Names, wanted: &str| {
+            list.iter().any(|item| &**item == wanted || &**item == "*")
+        };
         if !a.is_resource() {
-            return has(&self.verbs, a.verb) && self.paths.iter().any(|pattern| path_matches(pattern, a.path));
+            return has(&self.verbs, a.verb)
+                && self.paths.iter().any(|pattern| path_matches(pattern, a.path));
         }
         let is_resource = |pattern: &str| {
             pattern == "*"
@@ -71,13 +74,17 @@ impl Rule {
     pub(crate) fn permissions(&self) -> usize {
         let lists = [&self.verbs, &self.groups, &self.resources, &self.names, &self.paths];
         // Each combination has a copy of its names, so very long ones count several times.
-        let longest: usize = lists.iter().filter_map(|list| list.iter().map(|name| name.len()).max()).sum();
+        let longest: usize =
+            lists.iter().filter_map(|list| list.iter().map(|name| name.len()).max()).sum();
         lists.iter().map(|list| list.len().max(1)).fold(1 + longest / 512, usize::saturating_mul)
     }
 
     /// The names in it: what one question to the rule compares at most.
     pub(crate) fn size(&self) -> usize {
-        [&self.verbs, &self.groups, &self.resources, &self.names, &self.paths].iter().map(|list| list.len()).sum()
+        [&self.verbs, &self.groups, &self.resources, &self.names, &self.paths]
+            .iter()
+            .map(|list| list.len())
+            .sum()
     }
 
     pub(crate) fn to_json(&self) -> Value {
@@ -93,7 +100,10 @@ impl Rule {
             (PolicyRule::NON_RESOURCE_URLS, &self.paths),
         ];
         let mut rule = PolicyRule::default();
-        lists.into_iter().filter(|(_, list)| !list.is_empty()).for_each(|(field, list)| rule.set(field, list));
+        lists
+            .into_iter()
+            .filter(|(_, list)| !list.is_empty())
+            .for_each(|(field, list)| rule.set(field, list));
         rule
     }
 
@@ -104,7 +114,8 @@ impl Rule {
         for group in &self.groups {
             for resource in &self.resources {
                 let all = Self { groups: one(group), resources: one(resource), ..Self::default() };
-                targets.extend(self.names.iter().map(|name| Self { names: one(name), ..all.clone() }));
+                targets
+                    .extend(self.names.iter().map(|name| Self { names: one(name), ..all.clone() }));
                 targets.extend(self.names.is_empty().then_some(all));
             }
         }
@@ -113,11 +124,20 @@ impl Rule {
 
     /// Whether it allows a verb on all of a target. A wildcard in the target is covered by a wildcard only.
     fn covers(&self, verb: &str, target: &Self) -> bool {
-        let [group, resource, name, path] = [&target.groups, &target.resources, &target.names, &target.paths]
-            .map(|list| list.first().map_or("", |item| &**item));
+        let [group, resource, name, path] =
+            [&target.groups, &target.resources, &target.names, &target.paths]
+                .map(|list| list.first().map_or("", |item| &**item));
         let (plural, subresource) = resource.split_once('/').unwrap_or((resource, ""));
         (self.names.is_empty() || !target.names.is_empty())
-            && self.allows(&Attributes { verb, group, plural, subresource, name, path, ..Attributes::default() })
+            && self.allows(&Attributes {
+                verb,
+                group,
+                plural,
+                subresource,
+                name,
+                path,
+                ..Attributes::default()
+            })
     }
 }
 
@@ -131,7 +151,10 @@ pub(crate) fn uncovered(held: &[Rule], wanted: &[Rule]) -> Vec<Rule> {
     let mut missing = Vec::new();
     for rule in wanted {
         for target in rule.targets() {
-            let lacking = rule.verbs.iter().filter(|verb| !held.iter().any(|held| held.covers(verb, &target)));
+            let lacking = rule
+                .verbs
+                .iter()
+                .filter(|verb| !held.iter().any(|held| held.covers(verb, &target)));
             let verbs: Names = lacking.cloned().collect();
             if !verbs.is_empty() {
                 missing.push(Rule { verbs, ..target });
@@ -155,7 +178,8 @@ impl fmt::Display for Rule {
         let fields = ["APIGroups", "Resources", "NonResourceURLs", "ResourceNames", "Verbs"];
         let lists = [&self.groups, &self.resources, &self.paths, &self.names, &self.verbs];
         let given = fields.into_iter().zip(lists).filter(|(_, list)| !list.is_empty());
-        let shown: Vec<String> = given.map(|(field, list)| format!("{field}:{}", go_list(list.iter()))).collect();
+        let shown: Vec<String> =
+            given.map(|(field, list)| format!("{field}:{}", go_list(list.iter()))).collect();
         write!(f, "{{{}}}", shown.join(", "))
     }
 }

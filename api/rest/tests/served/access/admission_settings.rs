@@ -69,12 +69,14 @@ fn a_mistake_is_named_with_its_file_line_and_field() {
 #[tokio::test]
 async fn events_beyond_the_limit_get_429() {
     let server = with_plugin("EventRateLimit", "path: burst-1", Router::new()).await;
-    let event =
-        |name: &str| json!({"metadata": {"name": name}, "involvedObject": {"namespace": "default", "name": "p"}});
+    let event = |name: &str| json!({"metadata": {"name": name}, "involvedObject": {"namespace": "default", "name": "p"}});
     server.post(&format!("{DEFAULT}/events?dryRun=All"), &event("a")).await.ok();
     server.post(&format!("{DEFAULT}/events"), &event("a")).await.ok();
     let (code, _, message) = server.post(&format!("{DEFAULT}/events"), &event("b")).await.refusal();
-    assert_eq!((code, &*message), (429, "Too many requests: limit reached on type Namespace for key default"));
+    assert_eq!(
+        (code, &*message),
+        (429, "Too many requests: limit reached on type Namespace for key default")
+    );
     server.post(&format!("{DEFAULT}/configmaps"), &named("a")).await.ok();
 }
 
@@ -84,21 +86,34 @@ async fn the_image_policy_decides_and_fails_as_configured() {
         let backend = Router::new().fallback(|Json(review): Json<Value>| async move {
             Json(match review["spec"]["containers"][0]["image"].as_str() {
                 Some("broken") => json!("no review"),
-                image => json!({"status": {"allowed": image == Some("good"), "reason": "unsigned"}}),
+                image => {
+                    json!({"status": {"allowed": image == Some("good"), "reason": "unsigned"}})
+                }
             })
         });
-        let entry =
-            format!("configuration: {{imagePolicy: {{kubeConfigFile: /images.test, defaultAllow: {default_allow}}}}}");
+        let entry = format!(
+            "configuration: {{imagePolicy: {{kubeConfigFile: /images.test, defaultAllow: {default_allow}}}}}"
+        );
         let server = with_plugin("ImagePolicyWebhook", &entry, backend).await;
         let create = async |image: &str| {
             let pod = json!({"metadata": {"name": image}, "spec": {"containers": [{"name": "c", "image": image}]}});
             server.post(&format!("{DEFAULT}/pods"), &pod).await
         };
         create("good").await.ok();
-        assert!(create("bad").await.refusal().2.ends_with("backend denied one or more images: unsigned"));
+        assert!(
+            create("bad")
+                .await
+                .refusal()
+                .2
+                .ends_with("backend denied one or more images: unsigned")
+        );
         let answer = create("broken").await;
-        let is_marked = answer.json()["metadata"]["annotations"]["alpha.image-policy.k8s.io/failed-open"] == "true";
-        assert_eq!((answer.code.as_u16(), is_marked), if default_allow { (201, true) } else { (403, false) });
+        let is_marked = answer.json()["metadata"]["annotations"]["alpha.image-policy.k8s.io/failed-open"]
+            == "true";
+        assert_eq!(
+            (answer.code.as_u16(), is_marked),
+            if default_allow { (201, true) } else { (403, false) }
+        );
     }
 }
 
@@ -115,7 +130,13 @@ async fn a_webhook_is_shown_the_user_of_its_name() {
         "name": "a.b.test", "clientConfig": {"url": "https://hook.test"}, "sideEffects": "None", "admissionReviewVersions": ["v1"],
         "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"], "operations": ["CREATE"]}],
     }]});
-    server.post("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations", &configuration).await.ok();
+    server
+        .post(
+            "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations",
+            &configuration,
+        )
+        .await
+        .ok();
     let (.., message) = server.post(&format!("{DEFAULT}/configmaps"), &named("a")).await.refusal();
     assert!(message.ends_with("Bearer key"), "{message}");
 }
@@ -124,7 +145,9 @@ async fn a_webhook_is_shown_the_user_of_its_name() {
 async fn owners_need_the_rights_to_delete_and_to_finalize() {
     let server = with_plugin("OwnerReferencesPermissionEnforcement", "", Router::new()).await;
     let resources = ["configmaps", "secrets/finalizers"];
-    server.grant(json!({"apiGroups": [""], "resources": resources, "verbs": ["create", "update"]})).await;
+    server
+        .grant(json!({"apiGroups": [""], "resources": resources, "verbs": ["create", "update"]}))
+        .await;
     let owned = |name: &str, kind: &str, blocks: bool| {
         let owner = json!({"apiVersion": "v1", "kind": kind, "name": "o", "uid": kind, "blockOwnerDeletion": blocks});
         json!({"metadata": {"name": name, "ownerReferences": [owner]}})
@@ -137,16 +160,23 @@ async fn owners_need_the_rights_to_delete_and_to_finalize() {
         (Method::POST, "", owned("c", "Pod", true), "a resource you can't set finalizers on"),
         (Method::POST, "", owned("c", "Gadget", true), "cannot find RESTMapping"),
     ] {
-        let answer = server.as_bearer("jane", method, &format!("{DEFAULT}/configmaps{path}"), &object).await;
+        let answer =
+            server.as_bearer("jane", method, &format!("{DEFAULT}/configmaps{path}"), &object).await;
         let message = answer.json()["message"].as_str().unwrap_or_default().to_owned();
-        assert!(message.contains(expected) && answer.code.is_success() == expected.is_empty(), "{object}: {message}");
+        assert!(
+            message.contains(expected) && answer.code.is_success() == expected.is_empty(),
+            "{object}: {message}"
+        );
     }
 }
 
 #[tokio::test]
 async fn namespaces_are_provisioned_and_always_deny_refuses_writes() {
     let server = with_plugin("NamespaceAutoProvision", "", Router::new()).await;
-    assert_eq!(server.post("/api/v1/namespaces/new/configmaps?dryRun=All", &named("a")).await.code, 404);
+    assert_eq!(
+        server.post("/api/v1/namespaces/new/configmaps?dryRun=All", &named("a")).await.code,
+        404
+    );
     server.post("/api/v1/namespaces/new/configmaps", &named("a")).await.ok();
     assert_eq!(server.get("/api/v1/namespaces/new").await.ok()["status"]["phase"], "Active");
     let server = with_plugin("AlwaysDeny", "", Router::new()).await;

@@ -18,7 +18,10 @@ async fn unknown_credentials_get_401() {
         assert_eq!(server.whoami("jane").await, jane);
         assert_eq!(server.code("john", "/version").await, 401);
         assert_eq!(server.as_user(None, Method::GET, "/api").await.code, 401);
-        assert_eq!(server.as_user(None, Method::GET, "/version").await.code.is_success(), anonymous);
+        assert_eq!(
+            server.as_user(None, Method::GET, "/version").await.code.is_success(),
+            anonymous
+        );
     }
 }
 
@@ -34,8 +37,7 @@ async fn a_bootstrap_token_is_as_valid_as_its_secret() {
         ("token-secret", "ffffffffffffffff", false),
         ("usage-bootstrap-authentication", "false", false),
     ] {
-        let mut data =
-            json!({"token-id": "abcdef", "token-secret": "0123456789abcdef", "usage-bootstrap-authentication": "true"});
+        let mut data = json!({"token-id": "abcdef", "token-secret": "0123456789abcdef", "usage-bootstrap-authentication": "true"});
         data[field] = value.into();
         let metadata = json!({"name": "bootstrap-token-abcdef"});
         server
@@ -51,11 +53,22 @@ async fn a_bootstrap_token_is_as_valid_as_its_secret() {
 #[tokio::test]
 async fn a_token_in_a_secret_ends_with_the_secret() {
     let server = server(|_| {}).await;
-    let account = server.post(&format!("{DEFAULT}/serviceaccounts"), &json!({"metadata": {"name": "a"}})).await.ok();
-    let encoded = server.api.token_for_secret("default", "s", "a", account["metadata"]["uid"].as_str().unwrap());
+    let account = server
+        .post(&format!("{DEFAULT}/serviceaccounts"), &json!({"metadata": {"name": "a"}}))
+        .await
+        .ok();
+    let encoded = server.api.token_for_secret(
+        "default",
+        "s",
+        "a",
+        account["metadata"]["uid"].as_str().unwrap(),
+    );
     let token = String::from_utf8(STANDARD.decode(&encoded).unwrap()).unwrap();
     server
-        .post(&format!("{DEFAULT}/secrets"), &json!({"metadata": {"name": "s"}, "data": {"token": encoded}}))
+        .post(
+            &format!("{DEFAULT}/secrets"),
+            &json!({"metadata": {"name": "s"}, "data": {"token": encoded}}),
+        )
         .await
         .ok();
     assert_eq!(server.whoami(&token).await["username"], "system:serviceaccount:default:a");
@@ -65,10 +78,17 @@ async fn a_token_in_a_secret_ends_with_the_secret() {
 
 #[tokio::test]
 async fn only_a_front_proxy_names_users() {
-    let server = server(|access| access.request_headers.username = vec!["x-user".parse().unwrap()]).await;
+    let server =
+        server(|access| access.request_headers.username = vec!["x-user".parse().unwrap()]).await;
     let request = || Request::get("/api").header("x-user", "jane");
     for (request, expected) in [(request(), 401), (request().extension(FrontProxy), 200)] {
-        let response = server.api.clone().router().oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
+        let response = server
+            .api
+            .clone()
+            .router()
+            .oneshot(request.body(Body::empty()).unwrap())
+            .await
+            .unwrap();
         assert_eq!(response.status(), expected);
     }
 }

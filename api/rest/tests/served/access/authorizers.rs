@@ -69,7 +69,9 @@ async fn a_webhook_before_rbac_denies_what_its_conditions_match() {
     });
     let chain = Authorizers::new(read(CONFIGURATION).unwrap());
     let first = server(|access| access.authorizers = chain.clone()).await;
-    let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(routes))).await;
+    let server = first
+        .member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(routes)))
+        .await;
     server.grant(json!({"apiGroups": [""], "resources": ["*"], "verbs": ["list"]})).await;
     let codes = async || {
         let mut codes = vec![server.code("jane", "/apis").await];
@@ -81,7 +83,9 @@ async fn a_webhook_before_rbac_denies_what_its_conditions_match() {
     assert_eq!(codes().await, [200, 200, 403, 403, 200]);
     chain.replace(read(&CONFIGURATION.replace("Deny", "NoOpinion")).unwrap()).unwrap();
     assert_eq!(codes().await, [200, 200, 403, 200, 200]);
-    assert!(chain.replace(vec![Authorizer::AlwaysAllow]).unwrap_err().contains("must stay [\"RBAC\"]"));
+    assert!(
+        chain.replace(vec![Authorizer::AlwaysAllow]).unwrap_err().contains("must stay [\"RBAC\"]")
+    );
 }
 
 #[test]
@@ -89,11 +93,23 @@ fn a_mistake_is_named_with_its_line_and_field() {
     for (right, wrong, expected) in [
         ("3s", "31s", "line 7: authorizers[0].webhook.timeout: Invalid value"),
         ("Deny", "Ignore", "line 10: authorizers[0].webhook.failurePolicy: unknown variant"),
-        ("/guard", "guard", "line 11: authorizers[0].webhook.connectionInfo.kubeConfigFile: must be an absolute"),
-        ("request.uid", "request.id", "line 14: authorizers[0].webhook.matchConditions[1].expression: compilation"),
+        (
+            "/guard",
+            "guard",
+            "line 11: authorizers[0].webhook.connectionInfo.kubeConfigFile: must be an absolute",
+        ),
+        (
+            "request.uid",
+            "request.id",
+            "line 14: authorizers[0].webhook.matchConditions[1].expression: compilation",
+        ),
         ("name: rbac", "name: guard", "line 16: authorizers[1].name: Duplicate value"),
         ("type: RBAC", "type: ABAC", "line 16: authorizers[1].type: ABAC needs"),
-        ("kind: Authorization", "kind: Admission", "line 2: kind: expected AuthorizationConfiguration"),
+        (
+            "kind: Authorization",
+            "kind: Admission",
+            "line 2: kind: expected AuthorizationConfiguration",
+        ),
     ] {
         let error = read(&CONFIGURATION.replace(right, wrong)).err().unwrap_or_default();
         assert!(error.starts_with(expected), "{error}");

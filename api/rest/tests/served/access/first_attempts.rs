@@ -47,14 +47,23 @@ fn binding() -> Value {
 impl Scene {
     async fn new(change: impl FnOnce(&mut Config)) -> Self {
         let leader = Server::new().await;
-        leader.post(&format!("{DEFAULT}/serviceaccounts"), &json!({"metadata": {"name": "robot"}})).await.ok();
+        leader
+            .post(&format!("{DEFAULT}/serviceaccounts"), &json!({"metadata": {"name": "robot"}}))
+            .await
+            .ok();
         leader.post(&format!("{RBAC}/namespaces/default/rolebindings"), &binding()).await.ok();
         leader.post(&format!("{DEFAULT}/pods"), &pod("holder")).await.ok();
         let spec = json!({"spec": {"boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": "holder"}}});
-        let issued = leader.post(&format!("{DEFAULT}/serviceaccounts/robot/token"), &spec).await.ok();
+        let issued =
+            leader.post(&format!("{DEFAULT}/serviceaccounts/robot/token"), &spec).await.ok();
         let store = FollowerStore::of(leader.store.clone());
         let follower = leader.member(store.clone(), change).await;
-        let scene = Self { leader, store, follower, token: issued["status"]["token"].as_str().unwrap().to_owned() };
+        let scene = Self {
+            leader,
+            store,
+            follower,
+            token: issued["status"]["token"].as_str().unwrap().to_owned(),
+        };
         assert_eq!(scene.create("first").await, (201, 1), "nothing is confirmed yet");
         scene
     }
@@ -66,12 +75,21 @@ impl Scene {
 
     async fn post(&self, path: &str, object: &Value) -> (u16, usize) {
         self.store.linearizable_reads.store(0, SeqCst);
-        let answer = self.follower.as_bearer(&self.token, Method::POST, &format!("{DEFAULT}/{path}"), object).await;
+        let answer = self
+            .follower
+            .as_bearer(&self.token, Method::POST, &format!("{DEFAULT}/{path}"), object)
+            .await;
         (answer.code.as_u16(), self.store.linearizable_reads.load(SeqCst))
     }
 
     /// As [`Self::post`], for any method and a whole path.
-    async fn write(&self, method: &str, media_type: &str, path: &str, body: &Value) -> (u16, usize) {
+    async fn write(
+        &self,
+        method: &str,
+        media_type: &str,
+        path: &str,
+        body: &Value,
+    ) -> (u16, usize) {
         self.store.linearizable_reads.store(0, SeqCst);
         let request = http::Request::builder()
             .method(method)
@@ -115,8 +133,7 @@ async fn what_was_acknowledged_before_a_creation_holds_for_it() {
     let hard = json!({"hard": {"pods": "1"}});
     let quota = json!({"metadata": {"name": "q"}, "spec": hard, "status": hard});
     let limits = json!({"metadata": {"name": "l"}, "spec": {"limits": [{"type": "Pod", "min": {"cpu": "1"}}]}});
-    let restricted =
-        json!({"metadata": {"name": "default", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}});
+    let restricted = json!({"metadata": {"name": "default", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}});
     let role = json!({"metadata": {"name": "system:aggregate-to-edit"}});
     let at = |path: &str| format!("{DEFAULT}/{path}");
     for (changes, code) in [
@@ -124,7 +141,13 @@ async fn what_was_acknowledged_before_a_creation_holds_for_it() {
         (vec![("PUT", format!("{RBAC}/clusterroles/system:aggregate-to-edit"), &role)], 403),
         (vec![("DELETE", at("serviceaccounts/robot"), &none)], 401),
         (vec![("DELETE", at("pods/holder"), &none)], 401),
-        (vec![("POST", at("resourcequotas"), &quota), ("PUT", at("resourcequotas/q/status"), &quota)], 403),
+        (
+            vec![
+                ("POST", at("resourcequotas"), &quota),
+                ("PUT", at("resourcequotas/q/status"), &quota),
+            ],
+            403,
+        ),
         (vec![("POST", at("limitranges"), &limits)], 403),
         (vec![("PUT", DEFAULT.to_owned(), &restricted)], 403),
         (vec![("POST", WEBHOOKS.to_owned(), &webhook("pods"))], 500),
@@ -134,9 +157,17 @@ async fn what_was_acknowledged_before_a_creation_holds_for_it() {
         scene.store.lag_at(scene.leader.store.snapshot());
         for (method, path, object) in &changes {
             let headers = [("content-type", "application/json")];
-            scene.leader.send(method.parse().unwrap(), path, &headers, object.to_string()).await.ok();
+            scene
+                .leader
+                .send(method.parse().unwrap(), path, &headers, object.to_string())
+                .await
+                .ok();
         }
-        assert_eq!((scene.create("a").await.0, scene.exists("a").await), (code, code == 201), "{changes:?}");
+        assert_eq!(
+            (scene.create("a").await.0, scene.exists("a").await),
+            (code, code == 201),
+            "{changes:?}"
+        );
     }
 }
 
@@ -146,7 +177,11 @@ async fn only_a_user_who_still_has_the_right_learns_why_an_object_is_refused() {
         let scene = Scene::new(|_| {}).await;
         scene.store.lag_at(scene.leader.store.snapshot());
         let group = if ended == "rolebindings" { RBAC } else { "/api/v1" };
-        scene.leader.delete(&format!("{group}/namespaces/default/{ended}/robot"), &json!({})).await.ok();
+        scene
+            .leader
+            .delete(&format!("{group}/namespaces/default/{ended}/robot"), &json!({}))
+            .await
+            .ok();
         assert_eq!(scene.create("No name").await.0, code, "{ended}");
     }
 }
@@ -166,7 +201,11 @@ async fn a_right_that_ends_before_the_commit_ends_the_creation() {
     let gate = scene.store.gate.lock().await;
     let mut creation = Box::pin(scene.create("a"));
     assert!(poll!(&mut creation).is_pending());
-    scene.leader.delete(&format!("{RBAC}/namespaces/default/rolebindings/robot"), &json!({})).await.ok();
+    scene
+        .leader
+        .delete(&format!("{RBAC}/namespaces/default/rolebindings/robot"), &json!({}))
+        .await
+        .ok();
     drop(gate);
     assert_eq!((creation.await.0, scene.exists("a").await), (403, false));
 }
@@ -211,7 +250,11 @@ async fn a_change_asks_the_quorum_only_if_it_writes_nothing() {
     for (method, media_type, subresource, body, code, reads) in changes() {
         let scene = scene_with_all_rights().await;
         let path = format!("{DEFAULT}/pods/first{subresource}");
-        assert_eq!(scene.write(method, media_type, &path, &body).await, (code, reads), "{method} {body}");
+        assert_eq!(
+            scene.write(method, media_type, &path, &body).await,
+            (code, reads),
+            "{method} {body}"
+        );
     }
 }
 
@@ -220,7 +263,11 @@ async fn a_revoked_right_neither_changes_nor_shows_an_object() {
     for (method, media_type, subresource, body, ..) in changes() {
         let scene = scene_with_all_rights().await;
         scene.store.lag_at(scene.leader.store.snapshot());
-        scene.leader.delete(&format!("{RBAC}/namespaces/default/rolebindings/robot"), &json!({})).await.ok();
+        scene
+            .leader
+            .delete(&format!("{RBAC}/namespaces/default/rolebindings/robot"), &json!({}))
+            .await
+            .ok();
         let revision = scene.leader.store.snapshot().revision();
         let path = format!("{DEFAULT}/pods/first{subresource}");
         assert_eq!(scene.write(method, media_type, &path, &body).await.0, 403, "{method} {body}");
@@ -235,23 +282,38 @@ async fn a_patch_of_an_outdated_object_is_applied_to_the_current_one() {
     scene.post("configmaps", &json!({"metadata": {"name": "a"}})).await;
     scene.store.lag_at(scene.leader.store.snapshot());
     scene.leader.put(&path, &json!({"metadata": {"name": "a"}, "data": {"one": "1"}})).await.ok();
-    assert_eq!(scene.write("PATCH", "merge-patch+json", &path, &json!({"data": {"two": "2"}})).await, (200, 0));
+    assert_eq!(
+        scene.write("PATCH", "merge-patch+json", &path, &json!({"data": {"two": "2"}})).await,
+        (200, 0)
+    );
     assert_eq!(scene.leader.get(&path).await.ok()["data"], json!({"one": "1", "two": "2"}));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_request_has_one_audit_event_even_when_it_restarts() {
     let events = Arc::<Events>::default();
-    let audit = Audit { policy: Arc::new(POLICY.parse().unwrap()), log: Some(events.clone()), webhook: None };
+    let audit = Audit {
+        policy: Arc::new(POLICY.parse().unwrap()),
+        log: Some(events.clone()),
+        webhook: None,
+    };
     let scene = Scene::new(|config| config.access.audit = Some(audit)).await;
     events.0.lock().clear();
     assert_eq!(scene.create("a").await, (201, 0));
     scene.store.lag_at(scene.leader.store.snapshot());
-    scene.leader.delete(&format!("{RBAC}/namespaces/default/rolebindings/robot"), &json!({})).await.ok();
+    scene
+        .leader
+        .delete(&format!("{RBAC}/namespaces/default/rolebindings/robot"), &json!({}))
+        .await
+        .ok();
     assert_eq!(scene.create("b").await.0, 403);
 
-    let outcome =
-        |event: &Value| json!([event["responseStatus"]["code"], event["annotations"]["authorization.k8s.io/decision"]]);
+    let outcome = |event: &Value| {
+        json!([
+            event["responseStatus"]["code"],
+            event["annotations"]["authorization.k8s.io/decision"]
+        ])
+    };
     let outcomes: Vec<Value> = events.0.lock().iter().map(outcome).collect();
     assert_eq!(outcomes, [json!([201, "allow"]), json!([403, "forbid"])]);
 }
@@ -268,16 +330,27 @@ async fn a_custom_object_asks_no_quorum_until_its_definition_changes() {
     let scene = scene_with_all_rights().await;
     let names = json!({"plural": "widgets", "kind": "Widget"});
     let spec = json!({"group": "example.com", "scope": "Namespaced", "names": names, "versions": versions(9)});
-    let crd = scene.leader.post(CRDS, &json!({"metadata": {"name": "widgets.example.com"}, "spec": spec})).await.ok();
+    let crd = scene
+        .leader
+        .post(CRDS, &json!({"metadata": {"name": "widgets.example.com"}, "spec": spec}))
+        .await
+        .ok();
     let definition = format!("{CRDS}/widgets.example.com");
-    let status =
-        json!({"acceptedNames": crd["spec"]["names"], "conditions": [{"type": "Established", "status": "True"}]});
-    scene.leader.patch(&format!("{definition}/status"), MERGE, &json!({"status": status})).await.ok();
+    let status = json!({"acceptedNames": crd["spec"]["names"], "conditions": [{"type": "Established", "status": "True"}]});
+    scene
+        .leader
+        .patch(&format!("{definition}/status"), MERGE, &json!({"status": status}))
+        .await
+        .ok();
 
-    let widget = json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"}});
+    let widget =
+        json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"}});
     assert_eq!(scene.write("POST", "json", WIDGETS, &widget).await, (201, 0));
     let path = format!("{WIDGETS}/a");
-    assert_eq!(scene.write("PATCH", "merge-patch+json", &path, &json!({"size": 5})).await, (200, 0));
+    assert_eq!(
+        scene.write("PATCH", "merge-patch+json", &path, &json!({"size": 5})).await,
+        (200, 0)
+    );
     scene.store.lag_at(scene.leader.store.snapshot());
     scene.leader.patch(&definition, MERGE, &json!({"spec": {"versions": versions(5)}})).await.ok();
     assert_eq!(scene.write("PATCH", "merge-patch+json", &path, &json!({"size": 6})).await.0, 422);

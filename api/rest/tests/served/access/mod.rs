@@ -57,16 +57,21 @@ impl Server {
 
     /// The user of a token; null when it is refused.
     async fn whoami(&self, token: &str) -> Value {
-        let answer = self.post_as(token, "/apis/authentication.k8s.io/v1/selfsubjectreviews", &json!({})).await;
+        let answer = self
+            .post_as(token, "/apis/authentication.k8s.io/v1/selfsubjectreviews", &json!({}))
+            .await;
         assert!(matches!(answer.code.as_u16(), 201 | 401), "{:?}", answer.body);
         answer.json()["status"]["userInfo"].clone()
     }
 
     /// Gives jane a rule in the namespace `default`, by a binding `granted`.
     async fn grant(&self, rule: Value) {
-        self.post(&format!("{RBAC}/clusterroles"), &json!({"metadata": {"name": "granted"}, "rules": [rule]}))
-            .await
-            .ok();
+        self.post(
+            &format!("{RBAC}/clusterroles"),
+            &json!({"metadata": {"name": "granted"}, "rules": [rule]}),
+        )
+        .await
+        .ok();
         self.post(&bindings(), &binding("granted", "granted")).await.ok();
     }
 }
@@ -92,7 +97,10 @@ impl ConfigFiles for Files {
     }
 
     fn users(&self, kubeconfig: &str) -> Result<WebhookUsers, String> {
-        let user = Credentials { authorization: Some(format!("Bearer {}", &kubeconfig[1..])), ..Credentials::NONE };
+        let user = Credentials {
+            authorization: Some(format!("Bearer {}", &kubeconfig[1..])),
+            ..Credentials::NONE
+        };
         let mut users = WebhookUsers::default();
         users.by_name.insert("*.test".to_owned(), Arc::new(user));
         Ok(users)

@@ -7,7 +7,10 @@ use super::{DEFAULT, server};
 #[tokio::test]
 async fn a_node_reads_what_its_pods_need_while_they_exist() {
     let server = server(|_| {}).await;
-    server.post(&format!("{DEFAULT}/serviceaccounts"), &json!({"metadata": {"name": "default"}})).await.ok();
+    server
+        .post(&format!("{DEFAULT}/serviceaccounts"), &json!({"metadata": {"name": "default"}}))
+        .await
+        .ok();
     for name in ["n1", "n2"] {
         let pod = json!({"metadata": {"name": name}, "spec": {
             "nodeName": name, "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": name}}],
@@ -37,7 +40,9 @@ async fn a_node_reads_what_its_pods_need_while_they_exist() {
     };
     assert_eq!(reached("n1").await, [true; 6]);
     assert_eq!(reached("n2").await, [false; 6]);
-    for (path, expected) in [("secrets", 403), ("pods", 403), ("pods?fieldSelector=spec.nodeName%3Dn1", 200)] {
+    for (path, expected) in
+        [("secrets", 403), ("pods", 403), ("pods?fieldSelector=spec.nodeName%3Dn1", 200)]
+    {
         assert_eq!(server.code("n1", &format!("{DEFAULT}/{path}")).await, expected, "{path}");
     }
     server.delete(&format!("{DEFAULT}/pods/n1"), &json!({"gracePeriodSeconds": 0})).await.ok();

@@ -35,7 +35,12 @@ jwt:
 
 fn key() -> EcdsaKeyPair {
     let random = SystemRandom::new();
-    EcdsaKeyPair::from_pkcs8(&ES256, EcdsaKeyPair::generate_pkcs8(&ES256, &random).unwrap().as_ref(), &random).unwrap()
+    EcdsaKeyPair::from_pkcs8(
+        &ES256,
+        EcdsaKeyPair::generate_pkcs8(&ES256, &random).unwrap().as_ref(),
+        &random,
+    )
+    .unwrap()
 }
 
 /// The discovery document and the key set in one.
@@ -46,8 +51,13 @@ fn documents(key: &EcdsaKeyPair) -> Value {
 }
 
 fn token(key: &EcdsaKeyPair, algorithm: &str, claims: &Value) -> String {
-    let message = [&json!({"alg": algorithm, "kid": ""}), claims].map(|part| BASE64.encode(part.to_string())).join(".");
-    format!("{message}.{}", BASE64.encode(key.sign(&SystemRandom::new(), message.as_bytes()).unwrap()))
+    let message = [&json!({"alg": algorithm, "kid": ""}), claims]
+        .map(|part| BASE64.encode(part.to_string()))
+        .join(".");
+    format!(
+        "{message}.{}",
+        BASE64.encode(key.sign(&SystemRandom::new(), message.as_bytes()).unwrap())
+    )
 }
 
 #[tokio::test(start_paused = true)]
@@ -56,15 +66,18 @@ async fn an_id_token_is_checked_and_mapped_to_a_user() {
     let published = Arc::new(Mutex::new(documents(&old)));
     let served = published.clone();
     let issuer = Router::new().fallback(move || std::future::ready(Json(served.lock().clone())));
-    let first =
-        server(|access| access.authentication = ActiveAuthentication::new(CONFIGURATION.parse().unwrap())).await;
-    let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(issuer))).await;
-    let user = async |key, algorithm, claims: &Value| server.whoami(&token(key, algorithm, claims)).await;
+    let first = server(|access| {
+        access.authentication = ActiveAuthentication::new(CONFIGURATION.parse().unwrap())
+    })
+    .await;
+    let server = first
+        .member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(issuer)))
+        .await;
+    let user =
+        async |key, algorithm, claims: &Value| server.whoami(&token(key, algorithm, claims)).await;
 
-    let claims =
-        json!({"iss": "https://idp.test", "aud": "cluster", "exp": 1e11, "hd": "a", "email": "e", "roles": "x,y"});
-    let expected =
-        json!({"username": "idp:e", "groups": ["x", "y", "system:authenticated"], "extra": {"a.test/hd": ["a"]}});
+    let claims = json!({"iss": "https://idp.test", "aud": "cluster", "exp": 1e11, "hd": "a", "email": "e", "roles": "x,y"});
+    let expected = json!({"username": "idp:e", "groups": ["x", "y", "system:authenticated"], "extra": {"a.test/hd": ["a"]}});
     assert_eq!(user(&old, "ES256", &claims).await, expected);
     for (claim, value) in [
         ("iss", json!("https://other.test")),
@@ -86,16 +99,27 @@ async fn an_id_token_is_checked_and_mapped_to_a_user() {
     assert_eq!(user(&old, "none", &claims).await, Value::Null);
 
     *published.lock() = documents(&new);
-    assert_eq!(user(&new, "ES256", &claims).await, Value::Null, "keys are not fetched for every unknown signature");
+    assert_eq!(
+        user(&new, "ES256", &claims).await,
+        Value::Null,
+        "keys are not fetched for every unknown signature"
+    );
     tokio::time::advance(Duration::from_secs(10)).await;
-    assert_eq!([user(&new, "ES256", &claims).await, user(&old, "ES256", &claims).await], [expected, Value::Null]);
+    assert_eq!(
+        [user(&new, "ES256", &claims).await, user(&old, "ES256", &claims).await],
+        [expected, Value::Null]
+    );
 }
 
 /// A network in which `cdn.test`, and no other host, is behind a proxy.
 struct Proxied(InProcess);
 
 impl Dialer for Proxied {
-    fn send(&self, peer: Peer, request: Request<Body>) -> BoxFuture<'static, Result<Response<Body>, DialError>> {
+    fn send(
+        &self,
+        peer: Peer,
+        request: Request<Body>,
+    ) -> BoxFuture<'static, Result<Response<Body>, DialError>> {
         assert_eq!(peer.proxy.is_some(), peer.host == "cdn.test");
         self.0.send(peer, request)
     }
@@ -113,9 +137,13 @@ async fn keys_may_be_slow_and_behind_redirects_and_a_proxy() {
         .route("/keys", get(async || Redirect::permanent("https://cdn.test/old/keys")))
         .route("/old/keys", get(async || Redirect::temporary("new")))
         .fallback(move || tokio::time::sleep(Duration::from_secs(6)).map(|()| Json(published)));
-    let first =
-        server(|access| access.authentication = ActiveAuthentication::new(CONFIGURATION.parse().unwrap())).await;
-    let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(Proxied(InProcess(issuer)))).await;
+    let first = server(|access| {
+        access.authentication = ActiveAuthentication::new(CONFIGURATION.parse().unwrap())
+    })
+    .await;
+    let server = first
+        .member(first.store.clone(), |config| config.dialer = Arc::new(Proxied(InProcess(issuer))))
+        .await;
     let claims = json!({
         "iss": "https://idp.test", "aud": "cluster", "exp": "100000000000", "hd": "a", "email": "e", "roles": "x",
     });
@@ -131,11 +159,16 @@ async fn the_webhook_is_asked_about_a_token_that_the_issuers_rules_refuse() {
     let first = server(|access| {
         access.authentication = ActiveAuthentication::new(CONFIGURATION.parse().unwrap());
         let webhook = super::webhook();
-        access.token_webhook =
-            Some(ReviewWebhook { webhook, granted_ttl: Duration::ZERO, refused_ttl: Duration::ZERO });
+        access.token_webhook = Some(ReviewWebhook {
+            webhook,
+            granted_ttl: Duration::ZERO,
+            refused_ttl: Duration::ZERO,
+        });
     });
     let first = first.await;
-    let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(peers))).await;
+    let server = first
+        .member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(peers)))
+        .await;
     let claims = json!({"iss": "https://idp.test", "aud": "other", "exp": 1e11});
     assert_eq!(server.whoami(&token(&key, "ES256", &claims)).await["username"], "by-webhook");
 }
@@ -148,15 +181,15 @@ async fn a_reload_applies_at_once_and_keeps_the_issuers_keys() {
     let issuer = Router::new().fallback(move || std::future::ready(Json(served.lock().clone())));
     let active = ActiveAuthentication::new(CONFIGURATION.parse().unwrap());
     let first = server(|access| access.authentication = active.clone()).await;
-    let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(issuer))).await;
-    let claims =
-        json!({"iss": "https://idp.test", "aud": "cluster", "exp": 1e11, "hd": "a", "email": "e", "roles": "x"});
+    let server = first
+        .member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(issuer)))
+        .await;
+    let claims = json!({"iss": "https://idp.test", "aud": "cluster", "exp": 1e11, "hd": "a", "email": "e", "roles": "x"});
     let token = token(&key, "ES256", &claims);
     assert_eq!(server.whoami(&token).await["username"], "idp:e");
     *published.lock() = Value::Null;
     active.replace(CONFIGURATION.replace("idp:", "new:").parse().unwrap()).unwrap();
-    let closed =
-        "{apiVersion: apiserver.config.k8s.io/v1, kind: AuthenticationConfiguration, anonymous: {enabled: false}}";
+    let closed = "{apiVersion: apiserver.config.k8s.io/v1, kind: AuthenticationConfiguration, anonymous: {enabled: false}}";
     assert!(active.replace(closed.parse().unwrap()).is_err());
     assert_eq!(server.whoami(&token).await["username"], "new:e");
 }
@@ -170,7 +203,11 @@ fn a_mistake_in_the_configuration_is_named() {
         ("a.test/", "authentication.kubernetes.io/", "jwt[0].claimMappings.extra"),
         ("claims.hd", "token.hd", "undeclared reference"),
     ] {
-        let error = CONFIGURATION.replace(right, wrong).parse::<AuthenticationConfiguration>().err().unwrap();
+        let error = CONFIGURATION
+            .replace(right, wrong)
+            .parse::<AuthenticationConfiguration>()
+            .err()
+            .unwrap();
         assert!(error.contains(expected), "{error}");
     }
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_json::{Value, json};
-use api_rest::access::{AccessOptions, Audit, Authorizer, Authorizers, ReviewWebhook, WebhookAuthorizer};
+use api_rest::access::{
+    AccessOptions, Audit, Authorizer, Authorizers, ReviewWebhook, WebhookAuthorizer,
+};
 use api_rest::outbound::InProcess;
 use axum::{Json, Router};
 use parking_lot::Mutex;
@@ -24,9 +26,18 @@ async fn with_webhook(
         std::future::ready(Json(answer(&body["spec"])))
     });
     let webhook = super::webhook();
-    let webhook = ReviewWebhook { webhook, granted_ttl: Duration::from_secs(600), refused_ttl: Duration::ZERO };
+    let webhook = ReviewWebhook {
+        webhook,
+        granted_ttl: Duration::from_secs(600),
+        refused_ttl: Duration::ZERO,
+    };
     let first = server(|access| place(access, webhook)).await;
-    (first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(routes))).await, posted)
+    (
+        first
+            .member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(routes)))
+            .await,
+        posted,
+    )
 }
 
 #[tokio::test]
@@ -36,7 +47,8 @@ async fn the_token_webhook_names_users_of_unknown_tokens() {
         let is_known = spec["token"] != "bad";
         json!({"status": {"authenticated": is_known, "user": {"username": "ann"}, "audiences": audiences}})
     };
-    let (server, posted) = with_webhook(answer, |access, webhook| access.token_webhook = Some(webhook)).await;
+    let (server, posted) =
+        with_webhook(answer, |access, webhook| access.token_webhook = Some(webhook)).await;
     for (token, user, calls) in [
         ("jane", Some("jane"), 0),
         ("good", Some("ann"), 1),
@@ -61,7 +73,9 @@ async fn the_authorization_webhook_decides_what_rbac_leaves() {
         access.authorizers = Authorizers::new(vec![Authorizer::Node, Authorizer::Rbac, webhook]);
     };
     let (server, posted) = with_webhook(answer, place).await;
-    for (rest, expected) in [("", 200), ("/pods?labelSelector=a%3Db", 200), ("/secrets", 403), ("/nodes", 403)] {
+    for (rest, expected) in
+        [("", 200), ("/pods?labelSelector=a%3Db", 200), ("/secrets", 403), ("/nodes", 403)]
+    {
         assert_eq!(server.code("jane", &format!("/api/v1{rest}")).await, expected, "{rest}");
     }
     let first = &posted.lock()[0]["spec"];
@@ -73,11 +87,20 @@ async fn the_authorization_webhook_decides_what_rbac_leaves() {
 
 #[tokio::test]
 async fn a_short_timeout_gets_no_client_past_the_webhook() {
-    let asked = ReviewWebhook { webhook: super::webhook(), granted_ttl: Duration::ZERO, refused_ttl: Duration::ZERO };
+    let asked = ReviewWebhook {
+        webhook: super::webhook(),
+        granted_ttl: Duration::ZERO,
+        refused_ttl: Duration::ZERO,
+    };
     let webhook = Authorizer::Webhook(Arc::new(WebhookAuthorizer::new(asked, false)));
-    let first = server(|access| access.authorizers = Authorizers::new(vec![webhook, Authorizer::AlwaysAllow])).await;
+    let first = server(|access| {
+        access.authorizers = Authorizers::new(vec![webhook, Authorizer::AlwaysAllow])
+    })
+    .await;
     let silent = Router::new().fallback(std::future::pending::<()>);
-    let server = first.member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(silent))).await;
+    let server = first
+        .member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(silent)))
+        .await;
     let code = server.code("jane", "/api/v1/secrets?timeout=20ms").await;
     assert!(matches!(code, 403 | 504), "{code}");
 }

@@ -25,15 +25,22 @@ async fn dialling(peers: Router) -> Server {
 
 /// Runs the controllers for the rest of the test, and returns the API of their member.
 async fn run_controllers(server: &Server) -> Arc<api_rest::Api> {
-    let leader = server.member(server.store.clone(), |config| config.access.stores_defaults = true).await;
+    let leader =
+        server.member(server.store.clone(), |config| config.access.stores_defaults = true).await;
     let api = leader.api.clone();
     tokio::spawn(async move { leader.api.run_extension_controllers(None).await });
     api
 }
 
 /// Waits until an object of a collection meets a condition.
-async fn until(server: &Server, collection: &str, name: &str, holds: impl Fn(&Value) -> bool) -> Value {
-    let mut watch = server.watch(&format!("{collection}?watch=1&fieldSelector=metadata.name={name}")).await;
+async fn until(
+    server: &Server,
+    collection: &str,
+    name: &str,
+    holds: impl Fn(&Value) -> bool,
+) -> Value {
+    let mut watch =
+        server.watch(&format!("{collection}?watch=1&fieldSelector=metadata.name={name}")).await;
     loop {
         let event = watch.next().await.unwrap();
         if holds(&event["object"]) {
@@ -45,7 +52,14 @@ async fn until(server: &Server, collection: &str, name: &str, holds: impl Fn(&Va
 /// Answers with the request.
 async fn echo(request: Request) -> Json<Value> {
     let (peer, headers) = (request.extensions().get::<Peer>().unwrap(), request.headers());
-    let values = |name| headers.get_all(name).iter().map(|value| value.to_str().unwrap()).collect::<Vec<_>>().join(",");
+    let values = |name| {
+        headers
+            .get_all(name)
+            .iter()
+            .map(|value| value.to_str().unwrap())
+            .collect::<Vec<_>>()
+            .join(",")
+    };
     let headers: Value = headers.keys().map(|name| (name.as_str(), values(name))).collect();
     let certificate = peer.tls.as_ref().map(|tls| format!("{:?}", tls.certificate));
     let url = format!("{}{}", peer.authority(), request.uri());
@@ -56,7 +70,8 @@ async fn echo(request: Request) -> Json<Value> {
 
 /// A Service whose port 443 is port 8443 of one endpoint, which claims to be the pod `web`.
 async fn service(server: &Server, name: &str, address: &str) {
-    let service = json!({"metadata": {"name": name}, "spec": {"ports": [{"name": "main", "port": 443}]}});
+    let service =
+        json!({"metadata": {"name": name}, "spec": {"ports": [{"name": "main", "port": 443}]}});
     server.post("/api/v1/namespaces/default/services", &service).await.ok();
     let slice = json!({
         "metadata": {"name": name, "labels": {"kubernetes.io/service-name": name}},
@@ -76,11 +91,20 @@ fn rules(resource: &str) -> Value {
 }
 
 async fn create_config_map(server: &Server) -> Answer {
-    server.post(CONFIG_MAPS, &json!({"metadata": {"name": "c", "labels": {"app": "a"}}, "data": {"log": ""}})).await
+    server
+        .post(
+            CONFIG_MAPS,
+            &json!({"metadata": {"name": "c", "labels": {"app": "a"}}, "data": {"log": ""}}),
+        )
+        .await
 }
 
 #[track_caller]
 fn assert_answer(answer: &Answer, code: u16, part: &str) {
     let body = String::from_utf8_lossy(&answer.body);
-    assert!(answer.code == code && body.contains(part), "{} {body}, not {code} with {part}", answer.code);
+    assert!(
+        answer.code == code && body.contains(part),
+        "{} {body}, not {code} with {part}",
+        answer.code
+    );
 }

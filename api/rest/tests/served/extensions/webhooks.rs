@@ -11,7 +11,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
 
-use super::{CONFIG_MAPS, MERGE, REGISTRATION, assert_answer, create_config_map, dialling, merged, rules};
+use super::{
+    CONFIG_MAPS, MERGE, REGISTRATION, assert_answer, create_config_map, dialling, merged, rules,
+};
 use crate::server::{Answer, Server};
 
 /// Behaves as its path says. Any other word is appended to `data.log`.
@@ -23,7 +25,9 @@ async fn webhook(Path(behaviour): Path<String>, Json(mut review): Json<Value>) -
     };
     let response = match &*behaviour {
         "hang" => std::future::pending().await,
-        "deny" => json!({"allowed": false, "status": {"code": 403, "message": "no"}, "warnings": ["careful"]}),
+        "deny" => {
+            json!({"allowed": false, "status": {"code": 403, "message": "no"}, "warnings": ["careful"]})
+        }
         "show" => json!({"allowed": false, "status": {"message": request.to_string()}}),
         "stranger" => json!({"uid": "other"}),
         "break" => add("/metadata", json!(5)),
@@ -35,7 +39,10 @@ async fn webhook(Path(behaviour): Path<String>, Json(mut review): Json<Value>) -
         "warn" => json!({"warnings": ["careful"]}),
         "scale" => add("/spec/replicas", json!(7)),
         "note" => add("/note", json!("mutated")),
-        word => add("/data/log", format!("{}{word}", request["object"]["data"]["log"].as_str().unwrap()).into()),
+        word => add(
+            "/data/log",
+            format!("{}{word}", request["object"]["data"]["log"].as_str().unwrap()).into(),
+        ),
     };
     review["response"] = merged(json!({"uid": request["uid"], "allowed": true}), &response);
     Json(review)
@@ -43,7 +50,9 @@ async fn webhook(Path(behaviour): Path<String>, Json(mut review): Json<Value>) -
 
 async fn server() -> Server {
     dialling(
-        Router::new().route("/redirect", post(async || Redirect::temporary("/a"))).route("/{behaviour}", post(webhook)),
+        Router::new()
+            .route("/redirect", post(async || Redirect::temporary("/a")))
+            .route("/{behaviour}", post(webhook)),
     )
     .await
 }
@@ -53,13 +62,16 @@ async fn register(server: &Server, phase: &str, behaviour: &str, fields: Value) 
         "name": "hook.example.com", "clientConfig": {"url": format!("https://hook.invalid/{behaviour}")},
         "rules": rules("configmaps"), "sideEffects": "None", "admissionReviewVersions": ["v1"], "timeoutSeconds": 1,
     });
-    let configuration = json!({"metadata": {"name": behaviour}, "webhooks": [merged(webhook, &fields)]});
+    let configuration =
+        json!({"metadata": {"name": behaviour}, "webhooks": [merged(webhook, &fields)]});
     server.post(&format!("{REGISTRATION}/{phase}webhookconfigurations"), &configuration).await
 }
 
 fn conditions(expressions: &[&str]) -> Value {
-    let named =
-        expressions.iter().zip(["a", "b"]).map(|(expression, name)| json!({"name": name, "expression": expression}));
+    let named = expressions
+        .iter()
+        .zip(["a", "b"])
+        .map(|(expression, name)| json!({"name": name, "expression": expression}));
     json!({"matchConditions": named.collect::<Value>()})
 }
 
@@ -71,7 +83,13 @@ async fn webhooks_decide_the_requests_that_they_match() {
         ("validating", "deny", json!({"rules": rules("secrets")}), 201, ""),
         ("validating", "deny", json!({"objectSelector": {"matchLabels": {"app": "a"}}}), 403, ""),
         ("validating", "deny", json!({"objectSelector": {"matchLabels": {"app": "b"}}}), 201, ""),
-        ("validating", "deny", json!({"namespaceSelector": {"matchLabels": {"app": "a"}}}), 201, ""),
+        (
+            "validating",
+            "deny",
+            json!({"namespaceSelector": {"matchLabels": {"app": "a"}}}),
+            201,
+            "",
+        ),
         ("validating", "deny", conditions(&["object.none == 1", "request.name != 'c'"]), 201, ""),
         ("validating", "deny", conditions(&["object.none == 1"]), 403, "no such key: none"),
         ("validating", "hang", json!({}), 500, "/hang?timeout=1s"),
@@ -91,7 +109,9 @@ async fn webhooks_decide_the_requests_that_they_match() {
 #[tokio::test]
 async fn mutations_run_by_name_and_again_if_needed() {
     let server = server().await;
-    for (word, policy) in [("z", "IfNeeded"), ("b", "Never"), ("a", "IfNeeded"), ("rename", "Never")] {
+    for (word, policy) in
+        [("z", "IfNeeded"), ("b", "Never"), ("a", "IfNeeded"), ("rename", "Never")]
+    {
         register(&server, "mutating", word, json!({"reinvocationPolicy": policy})).await.ok();
     }
     create_config_map(&server).await.ok();
@@ -106,7 +126,10 @@ async fn a_webhook_that_denies_everything_can_be_removed() {
     register(&server, "validating", "deny", json!({"rules": rules("*/*")})).await.ok();
     assert_eq!(create_config_map(&server).await.headers["warning"], "299 - \"careful\"");
     server.keep().await.unwrap();
-    server.delete(&format!("{REGISTRATION}/validatingwebhookconfigurations/deny"), &json!({})).await.ok();
+    server
+        .delete(&format!("{REGISTRATION}/validatingwebhookconfigurations/deny"), &json!({}))
+        .await
+        .ok();
     create_config_map(&server).await.ok();
 }
 
@@ -115,30 +138,46 @@ async fn reviews_describe_deletions_and_connections() {
     let server = server().await;
     create_config_map(&server).await.ok();
     register(&server, "validating", "show", json!({"rules": rules("*/*")})).await.ok();
-    let shown = |answer: Answer| api_json::from_str::<Value>(answer.refusal().2.split_once(": ").unwrap().1).unwrap();
-    let deletion = shown(server.delete(&format!("{CONFIG_MAPS}/c"), &json!({"dryRun": ["All"]})).await);
+    let shown = |answer: Answer| {
+        api_json::from_str::<Value>(answer.refusal().2.split_once(": ").unwrap().1).unwrap()
+    };
+    let deletion =
+        shown(server.delete(&format!("{CONFIG_MAPS}/c"), &json!({"dryRun": ["All"]})).await);
     let expected = json!({
         "operation": "DELETE", "name": "c", "namespace": "default", "dryRun": true, "userInfo": {"username": "admin"},
         "oldObject": {"kind": "ConfigMap"}, "options": {"kind": "DeleteOptions"},
     });
     assert_eq!(merged(deletion.clone(), &expected), deletion);
     let exec = shown(server.get("/api/v1/namespaces/default/pods/p/exec?command=ls&stdin=1").await);
-    assert_eq!(exec["object"], json!({"apiVersion": "v1", "kind": "PodExecOptions", "command": ["ls"], "stdin": true}));
+    assert_eq!(
+        exec["object"],
+        json!({"apiVersion": "v1", "kind": "PodExecOptions", "command": ["ls"], "stdin": true})
+    );
 }
 
 #[tokio::test]
 async fn mutations_of_scales_and_other_versions_reach_the_object() {
-    let (server, controllers) = (server().await, "/api/v1/namespaces/default/replicationcontrollers");
+    let (server, controllers) =
+        (server().await, "/api/v1/namespaces/default/replicationcontrollers");
     register(&server, "mutating", "scale", json!({"rules": rules("*/scale")})).await.ok();
     let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
-    server.post(controllers, &json!({"metadata": {"name": "r"}, "spec": {"template": template}})).await.ok();
-    server.patch(&format!("{controllers}/r/scale"), MERGE, &json!({"spec": {"replicas": 2}})).await.ok();
+    server
+        .post(controllers, &json!({"metadata": {"name": "r"}, "spec": {"template": template}}))
+        .await
+        .ok();
+    server
+        .patch(&format!("{controllers}/r/scale"), MERGE, &json!({"spec": {"replicas": 2}}))
+        .await
+        .ok();
     assert_eq!(server.get(&format!("{controllers}/r")).await.ok()["spec"]["replicas"], 7);
 
     let rule = merged(rules("events")[0].clone(), &json!({"apiGroups": ["events.k8s.io"]}));
     register(&server, "mutating", "note", json!({"rules": [rule]})).await.ok();
     let event = json!({"metadata": {"name": "e"}, "involvedObject": {"namespace": "default"}, "message": "sent"});
-    assert_eq!(server.post("/api/v1/namespaces/default/events", &event).await.ok()["message"], "mutated");
+    assert_eq!(
+        server.post("/api/v1/namespaces/default/events", &event).await.ok()["message"],
+        "mutated"
+    );
 }
 
 #[tokio::test]
@@ -148,12 +187,18 @@ async fn a_mutating_webhook_sees_a_new_object_before_it_has_an_identity() {
         register(&server, phase, "show", json!({})).await.ok();
         let object = json!({"metadata": {"generateName": "c-"}, "data": {"a": "b"}});
         let message = server.post(CONFIG_MAPS, &object).await.refusal().2;
-        let request: Value = api_json::from_str(message.split_once("request: ").unwrap().1).unwrap();
+        let request: Value =
+            api_json::from_str(message.split_once("request: ").unwrap().1).unwrap();
         let metadata = &request["object"]["metadata"];
-        for seen in [&metadata["uid"], &metadata["creationTimestamp"], &metadata["name"], &request["name"]] {
+        for seen in
+            [&metadata["uid"], &metadata["creationTimestamp"], &metadata["name"], &request["name"]]
+        {
             assert_eq!(seen.is_string(), has_identity, "{request}");
         }
-        assert!(has_identity || metadata["managedFields"][0]["fieldsV1"]["f:data"].is_object(), "{request}");
+        assert!(
+            has_identity || metadata["managedFields"][0]["fieldsV1"]["f:data"].is_object(),
+            "{request}"
+        );
     }
 }
 
@@ -164,11 +209,24 @@ async fn a_mutating_webhook_may_change_the_prefix_and_the_managers() {
     {
         let server = server().await;
         register(&server, "mutating", behaviour, json!({})).await.ok();
-        let created = server.post(CONFIG_MAPS, &json!({"metadata": {"generateName": "c-"}, "data": {"a": "b"}})).await;
+        let created = server
+            .post(CONFIG_MAPS, &json!({"metadata": {"generateName": "c-"}, "data": {"a": "b"}}))
+            .await;
         let metadata = &created.ok()["metadata"];
-        assert_eq!(metadata["name"].as_str().unwrap().strip_prefix(prefix).map(str::len), Some(5), "{metadata}");
-        assert!(metadata["uid"].is_string() && metadata["creationTimestamp"].is_string(), "{metadata}");
-        assert_eq!(metadata["managedFields"][0]["operation"] == "Update", has_managers, "{metadata}");
+        assert_eq!(
+            metadata["name"].as_str().unwrap().strip_prefix(prefix).map(str::len),
+            Some(5),
+            "{metadata}"
+        );
+        assert!(
+            metadata["uid"].is_string() && metadata["creationTimestamp"].is_string(),
+            "{metadata}"
+        );
+        assert_eq!(
+            metadata["managedFields"][0]["operation"] == "Update",
+            has_managers,
+            "{metadata}"
+        );
     }
 }
 
@@ -192,8 +250,10 @@ async fn warnings_reach_a_client_whose_object_is_invalid() {
     let server = server().await;
     create_config_map(&server).await.ok();
     register(&server, "mutating", "warn", json!({})).await.ok();
-    let (object, path) =
-        (json!({"metadata": {"name": "c"}, "data": {"a b": ""}, "Data": {}}), format!("{CONFIG_MAPS}/c"));
+    let (object, path) = (
+        json!({"metadata": {"name": "c"}, "data": {"a b": ""}, "Data": {}}),
+        format!("{CONFIG_MAPS}/c"),
+    );
     for answer in [
         server.post(CONFIG_MAPS, &object).await,
         server.put(&path, &object).await,

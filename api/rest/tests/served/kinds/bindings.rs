@@ -7,9 +7,14 @@ use crate::server::Server;
 const POD: &str = "/api/v1/namespaces/default/pods/p";
 
 async fn create_pod(server: &Server) -> Value {
-    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await.ok();
-    let container =
-        json!({"name": "c", "image": "i", "args": ["\"nodeName\":\"\u{e9}\"}"], "ports": [{"containerPort": 80}]});
+    server
+        .post(
+            "/api/v1/namespaces/default/serviceaccounts",
+            &json!({"metadata": {"name": "default"}}),
+        )
+        .await
+        .ok();
+    let container = json!({"name": "c", "image": "i", "args": ["\"nodeName\":\"\u{e9}\"}"], "ports": [{"containerPort": 80}]});
     let pod = json!({"metadata": {"name": "p", "labels": {"app": "a"}}, "spec": {"containers": [container]}});
     server.post("/api/v1/namespaces/default/pods", &pod).await.ok()
 }
@@ -32,8 +37,7 @@ async fn a_binding_changes_only_what_it_names() {
     expected["metadata"]["labels"]["zone"] = "z".into();
     expected["metadata"]["annotations"] = json!({"by": "me"});
     expected["spec"]["nodeName"] = "n".into();
-    expected["status"]["conditions"] =
-        json!([{"type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": at}]);
+    expected["status"]["conditions"] = json!([{"type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": at}]);
     assert_eq!(bound, expected);
     assert_eq!(bind(&server, json!({}), "").await, 409);
 }
@@ -42,7 +46,9 @@ async fn a_binding_changes_only_what_it_names() {
 async fn a_dry_or_invalid_binding_changes_nothing() {
     let server = Server::new().await;
     let created = create_pod(&server).await;
-    for (labels, query, code) in [(json!({}), "dryRun=All", 201), (json!({"no label": "a"}), "", 422)] {
+    for (labels, query, code) in
+        [(json!({}), "dryRun=All", 201), (json!({"no label": "a"}), "", 422)]
+    {
         assert_eq!(bind(&server, labels, query).await, code);
         assert_eq!(server.get(POD).await.ok(), created);
     }

@@ -10,10 +10,17 @@ const REVIEWS: &str = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
 #[tokio::test]
 async fn bodies_are_checked_as_objects_are() {
     let server = Server::new().await;
-    server.post(&format!("{NAMESPACE}/serviceaccounts"), &json!({"metadata": {"name": "a"}})).await.ok();
+    server
+        .post(&format!("{NAMESPACE}/serviceaccounts"), &json!({"metadata": {"name": "a"}}))
+        .await
+        .ok();
     let spec = json!({"serviceAccountName": "a", "containers": [{"name": "c", "image": "i"}]});
-    server.post(&format!("{NAMESPACE}/pods"), &json!({"metadata": {"name": "a"}, "spec": spec})).await.ok();
-    let (binding, eviction, token) = ("pods/a/binding", "pods/a/eviction", "serviceaccounts/a/token");
+    server
+        .post(&format!("{NAMESPACE}/pods"), &json!({"metadata": {"name": "a"}, "spec": spec}))
+        .await
+        .ok();
+    let (binding, eviction, token) =
+        ("pods/a/binding", "pods/a/eviction", "serviceaccounts/a/token");
     let send = async |path: &str, query: &str, mut body: Value| {
         body["metadata"]["name"] = "a".into();
         server.post(&format!("{NAMESPACE}/{path}?dryRun=All{query}"), &body).await
@@ -31,9 +38,14 @@ async fn bodies_are_checked_as_objects_are() {
     ] {
         assert_eq!(send(path, "", body).await.json()["details"]["causes"][0]["field"], field);
     }
-    for (path, mut body) in [(binding, json!({"target": {"name": "n"}})), (eviction, json!({})), (token, json!({}))] {
+    for (path, mut body) in
+        [(binding, json!({"target": {"name": "n"}})), (eviction, json!({})), (token, json!({}))]
+    {
         body["stray"] = 1.into();
-        assert_eq!(send(path, "", body.clone()).await.headers["warning"], r#"299 - "unknown field \"stray\"""#);
+        assert_eq!(
+            send(path, "", body.clone()).await.headers["warning"],
+            r#"299 - "unknown field \"stray\"""#
+        );
         assert_eq!(send(path, "&fieldValidation=Strict", body.clone()).await.code, 400, "{path}");
         body["metadata"]["namespace"] = "other".into();
         assert_eq!(send(path, "", body).await.code, 400, "{path}");
@@ -53,7 +65,11 @@ async fn a_review_names_the_selectors_that_it_ignores() {
     ] {
         let mut review = json!({"spec": {"resourceAttributes": {"verb": "list"}}});
         review["spec"]["resourceAttributes"][name] = selector;
-        let expected = how.map(|how| format!("spec.resourceAttributes.{name} {how} due to parse error"));
-        assert_eq!(server.post(REVIEWS, &review).await.ok()["status"]["evaluationError"].as_str(), expected.as_deref());
+        let expected =
+            how.map(|how| format!("spec.resourceAttributes.{name} {how} due to parse error"));
+        assert_eq!(
+            server.post(REVIEWS, &review).await.ok()["status"]["evaluationError"].as_str(),
+            expected.as_deref()
+        );
     }
 }

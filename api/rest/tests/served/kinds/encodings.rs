@@ -43,26 +43,43 @@ async fn json_is_indented_for_people() {
 #[tokio::test]
 async fn cbor_is_served_by_its_gate() {
     let plain = Server::new().await;
-    let enable = |config: &mut api_rest::Config| config.gates = config.gates.with(Gate::CBORServingAndStorage, true);
+    let enable = |config: &mut api_rest::Config| {
+        config.gates = config.gates.with(Gate::CBORServingAndStorage, true)
+    };
     let server = plain.member(plain.store.clone(), enable).await;
-    let (object, apply) = (("content-type", cbor::MEDIA_TYPE), ("content-type", cbor::APPLY_MEDIA_TYPE));
+    let (object, apply) =
+        (("content-type", cbor::MEDIA_TYPE), ("content-type", cbor::APPLY_MEDIA_TYPE));
     let applied = format!("{MAPS}/b?fieldManager=m");
-    assert_eq!(plain.send(Method::POST, MAPS, &[object], cbor::encode(&map("a", ""))).await.code, 415);
-    assert_eq!(plain.send(Method::PATCH, &applied, &[apply], cbor::encode(&map("b", ""))).await.code, 415);
+    assert_eq!(
+        plain.send(Method::POST, MAPS, &[object], cbor::encode(&map("a", ""))).await.code,
+        415
+    );
+    assert_eq!(
+        plain.send(Method::PATCH, &applied, &[apply], cbor::encode(&map("b", ""))).await.code,
+        415
+    );
 
     let send = async |method: Method, path: &str, content_type: (&str, &str), body: Vec<u8>| {
-        let answer = server.send(method, path, &[content_type, ("accept", cbor::MEDIA_TYPE)], body).await;
+        let answer =
+            server.send(method, path, &[content_type, ("accept", cbor::MEDIA_TYPE)], body).await;
         (answer.content_type().to_owned(), cbor::parse(&answer.body).unwrap().value)
     };
     // Together they are more than one chunk of a list.
     let long = "x".repeat(300_000);
-    let (media_type, created) = send(Method::POST, MAPS, object, cbor::encode(&map("a", &long))).await;
-    assert_eq!((&*media_type, &created), (cbor::MEDIA_TYPE, &server.get(&format!("{MAPS}/a")).await.ok()));
+    let (media_type, created) =
+        send(Method::POST, MAPS, object, cbor::encode(&map("a", &long))).await;
+    assert_eq!(
+        (&*media_type, &created),
+        (cbor::MEDIA_TYPE, &server.get(&format!("{MAPS}/a")).await.ok())
+    );
     let (_, second) = send(Method::PATCH, &applied, apply, cbor::encode(&map("b", &long))).await;
     assert_eq!(second["metadata"]["managedFields"][0]["operation"], "Apply");
     assert_eq!(send(Method::GET, MAPS, object, Vec::new()).await.1, server.get(MAPS).await.ok());
     assert_eq!(send(Method::POST, MAPS, object, vec![0xa1]).await.1["reason"], "BadRequest");
     let watch = format!("{MAPS}?watch=true&timeoutSeconds=1&fieldSelector=metadata.name%3Da");
     let event = send(Method::GET, &watch, object, Vec::new()).await;
-    assert_eq!(event, ("application/cbor-seq".to_owned(), json!({"type": "ADDED", "object": created})));
+    assert_eq!(
+        event,
+        ("application/cbor-seq".to_owned(), json!({"type": "ADDED", "object": created}))
+    );
 }

@@ -15,7 +15,8 @@ async fn server_with_pod() -> Server {
     let server = Server::new().await;
     let account = json!({"metadata": {"name": "default"}});
     server.post("/api/v1/namespaces/default/serviceaccounts", &account).await.ok();
-    let pod = json!({"metadata": {"name": "a"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    let pod =
+        json!({"metadata": {"name": "a"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
     server.post("/api/v1/namespaces/default/pods", &pod).await.ok();
     server
 }
@@ -24,7 +25,8 @@ async fn server_with_pod() -> Server {
 async fn a_container_is_added_to_a_pod_and_stays() {
     let server = server_with_pod().await;
     let part = format!("{POD}/ephemeralcontainers");
-    let look = json!({"name": "look", "image": "busybox", "targetContainerName": "c", "stdin": true});
+    let look =
+        json!({"name": "look", "image": "busybox", "targetContainerName": "c", "stdin": true});
     let pod = server.patch(&part, STRATEGIC, &adding(look)).await.ok();
     assert_eq!(pod["metadata"]["generation"], 2);
     let there = &pod["spec"]["ephemeralContainers"][0];
@@ -35,7 +37,10 @@ async fn a_container_is_added_to_a_pod_and_stays() {
     // Nothing else is written this way, and the pod can be changed as before.
     let other = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"activeDeadlineSeconds": 5}});
     let pod = server.patch(&part, STRATEGIC, &other).await.ok();
-    assert_eq!((&pod["metadata"]["labels"], &pod["spec"]["activeDeadlineSeconds"]), (&Value::Null, &Value::Null));
+    assert_eq!(
+        (&pod["metadata"]["labels"], &pod["spec"]["activeDeadlineSeconds"]),
+        (&Value::Null, &Value::Null)
+    );
     let pod = server.patch(POD, STRATEGIC, &json!({"metadata": {"labels": {"a": "b"}}})).await.ok();
     assert_eq!(pod["metadata"]["labels"]["a"], "b");
     assert_eq!(server.get(&part).await.ok()["spec"]["ephemeralContainers"][0]["name"], "look");
@@ -50,7 +55,10 @@ async fn what_cannot_be_added_is_refused_in_kubernetes_words() {
         async move { server.patch(part, STRATEGIC, &adding(container)).await.refusal().2 }
     };
     let at = "Pod \"a\" is invalid: spec.ephemeralContainers";
-    assert_eq!(refused(json!({"name": "c", "image": "i"})).await, format!("{at}[0].name: Duplicate value: \"c\""));
+    assert_eq!(
+        refused(json!({"name": "c", "image": "i"})).await,
+        format!("{at}[0].name: Duplicate value: \"c\"")
+    );
     assert_eq!(
         refused(json!({"name": "x", "image": "i", "targetContainerName": "y"})).await,
         format!("{at}[0].targetContainerName: Not found: \"y\"")
@@ -77,7 +85,8 @@ async fn every_kind_of_patch_adds_a_container() {
     let part = format!("{POD}/ephemeralcontainers?fieldManager=m");
     let look = |name: &str| json!({"name": name, "image": "busybox"});
     let all = json!({"spec": {"ephemeralContainers": [look("a1"), look("a2")]}});
-    let operation = json!([{"op": "add", "path": "/spec/ephemeralContainers/-", "value": look("a3")}]);
+    let operation =
+        json!([{"op": "add", "path": "/spec/ephemeralContainers/-", "value": look("a3")}]);
     let config = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": {"ephemeralContainers": [look("a4")]}});
     for (count, media_type, patch) in [
         (1, STRATEGIC, adding(look("a1"))),
@@ -86,7 +95,11 @@ async fn every_kind_of_patch_adds_a_container() {
         (4, "application/apply-patch+yaml", config),
     ] {
         let pod = server.patch(&part, media_type, &patch).await.ok();
-        assert_eq!(pod["spec"]["ephemeralContainers"].as_array().unwrap().len(), count, "{media_type}");
+        assert_eq!(
+            pod["spec"]["ephemeralContainers"].as_array().unwrap().len(),
+            count,
+            "{media_type}"
+        );
         assert_eq!(pod["spec"]["containers"].as_array().unwrap().len(), 1, "{media_type}");
     }
 }

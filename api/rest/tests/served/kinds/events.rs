@@ -40,7 +40,10 @@ async fn an_event_is_seen_through_both_groups() {
     assert_eq!((&made["apiVersion"], &made["note"]), (&json!("events.k8s.io/v1"), &json!("n")));
     let core = server.get(&format!("{CORE}/b")).await.ok();
     assert_eq!((&core["apiVersion"], &core["message"]), (&json!("v1"), &json!("n")));
-    assert_eq!((&core["reportingComponent"], &core["involvedObject"]["name"]), (&json!("c"), &json!("p")));
+    assert_eq!(
+        (&core["reportingComponent"], &core["involvedObject"]["name"]),
+        (&json!("c"), &json!("p"))
+    );
     assert_eq!(core["metadata"]["resourceVersion"], made["metadata"]["resourceVersion"]);
 
     for (path, field, first) in [(CORE, "message", "m"), (NEW, "note", "m")] {
@@ -60,7 +63,10 @@ async fn an_event_is_seen_through_both_groups() {
         let list = server.get(&format!("{path}?fieldSelector={selector}")).await.ok();
         assert_eq!(list["items"].as_array().map(Vec::len), Some(count), "{path} {selector}");
     }
-    assert_eq!(server.get(&format!("{NEW}?fieldSelector=involvedObject.name%3Dp")).await.code, StatusCode::BAD_REQUEST);
+    assert_eq!(
+        server.get(&format!("{NEW}?fieldSelector=involvedObject.name%3Dp")).await.code,
+        StatusCode::BAD_REQUEST
+    );
 }
 
 #[tokio::test]
@@ -76,14 +82,27 @@ async fn changes_through_one_group_show_in_the_other() {
     let mut core = server.watch(&format!("{CORE}?watch=true&resourceVersion={revision}")).await;
     let mut new = server.watch(&format!("{NEW}?watch=true&resourceVersion={revision}")).await;
     let series = json!({"series": {"count": 2, "lastObservedTime": "2026-01-02T03:05:05.000006Z"}});
-    let patched = server.patch(&format!("{NEW}/a"), "application/strategic-merge-patch+json", &series).await.ok();
+    let patched = server
+        .patch(&format!("{NEW}/a"), "application/strategic-merge-patch+json", &series)
+        .await
+        .ok();
     assert_eq!((&patched["series"]["count"], &patched["note"]), (&json!(2), &json!("n")));
-    let (code, _, message) =
-        server.patch(&format!("{NEW}/a"), "application/merge-patch+json", &json!({"note": "other"})).await.refusal();
-    assert!(code == 422 && message.contains("message: Invalid value: \"other\": field is immutable"), "{message}");
-    server.patch(&format!("{CORE}/a"), "application/merge-patch+json", &json!({"message": "other"})).await.ok();
+    let (code, _, message) = server
+        .patch(&format!("{NEW}/a"), "application/merge-patch+json", &json!({"note": "other"}))
+        .await
+        .refusal();
+    assert!(
+        code == 422 && message.contains("message: Invalid value: \"other\": field is immutable"),
+        "{message}"
+    );
+    server
+        .patch(&format!("{CORE}/a"), "application/merge-patch+json", &json!({"message": "other"}))
+        .await
+        .ok();
     server.delete(&format!("{NEW}/a"), &json!({})).await.ok();
-    for (watch, field, version) in [(&mut core, "message", "v1"), (&mut new, "note", "events.k8s.io/v1")] {
+    for (watch, field, version) in
+        [(&mut core, "message", "v1"), (&mut new, "note", "events.k8s.io/v1")]
+    {
         let mut seen = Vec::new();
         for _ in 0..3 {
             let event = watch.next().await.unwrap();
@@ -98,5 +117,8 @@ async fn changes_through_one_group_show_in_the_other() {
     }
     assert_eq!(server.get(&format!("{CORE}/a")).await.code, StatusCode::NOT_FOUND);
     let group = server.get("/apis/events.k8s.io/v1").await.ok();
-    assert_eq!((&group["resources"][0]["name"], &group["resources"][0]["kind"]), (&json!("events"), &json!("Event")));
+    assert_eq!(
+        (&group["resources"][0]["name"], &group["resources"][0]["kind"]),
+        (&json!("events"), &json!("Event"))
+    );
 }

@@ -11,21 +11,32 @@ const MERGE: &str = "application/merge-patch+json";
 
 async fn server() -> Server {
     let server = Server::new().await;
-    server.post("/api/v1/namespaces/default/serviceaccounts", &json!({"metadata": {"name": "default"}})).await.ok();
+    server
+        .post(
+            "/api/v1/namespaces/default/serviceaccounts",
+            &json!({"metadata": {"name": "default"}}),
+        )
+        .await
+        .ok();
     server
 }
 
 /// A pod in a phase, ready or not, that is bound to a node.
 async fn pod(server: &Server, name: &str, phase: &str, ready: &str) {
     let spec = json!({"nodeName": "n1", "containers": [{"name": "c", "image": "i"}]});
-    server.post(PODS, &json!({"metadata": {"name": name, "labels": {"app": "a"}}, "spec": spec})).await.ok();
-    let status = json!({"status": {"phase": phase, "conditions": [{"type": "Ready", "status": ready}]}});
+    server
+        .post(PODS, &json!({"metadata": {"name": name, "labels": {"app": "a"}}, "spec": spec}))
+        .await
+        .ok();
+    let status =
+        json!({"status": {"phase": phase, "conditions": [{"type": "Ready", "status": ready}]}});
     server.patch(&format!("{PODS}/{name}/status"), MERGE, &status).await.ok();
 }
 
 /// A budget that its controller has looked at.
 async fn budget(server: &Server, name: &str, spec: &Value, status: &Value) {
-    let mut object = json!({"metadata": {"name": name}, "spec": {"selector": {"matchLabels": {"app": "a"}}}});
+    let mut object =
+        json!({"metadata": {"name": name}, "spec": {"selector": {"matchLabels": {"app": "a"}}}});
     for (field, value) in spec.as_object().into_iter().flatten() {
         object["spec"][field] = value.clone();
     }
@@ -36,8 +47,7 @@ async fn budget(server: &Server, name: &str, spec: &Value, status: &Value) {
 }
 
 async fn evict(server: &Server, name: &str, options: &Value) -> Answer {
-    let eviction =
-        json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": options});
+    let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": options});
     server.post(&format!("{PODS}/{name}/eviction"), &eviction).await
 }
 
@@ -70,7 +80,8 @@ async fn a_budget_lets_as_many_go_as_it_allows() {
     let gone = server.get(&format!("{PODS}/a")).await.ok();
     assert!(gone["metadata"]["deletionTimestamp"].is_string());
     let conditions = gone["status"]["conditions"].as_array().unwrap();
-    let target = conditions.iter().find(|condition| condition["type"] == "DisruptionTarget").unwrap();
+    let target =
+        conditions.iter().find(|condition| condition["type"] == "DisruptionTarget").unwrap();
     assert_eq!(target["reason"], "EvictionByEvictionAPI");
     // The next one has to wait, and is not told for how long.
     let refused = evict(&server, "b", &json!({})).await;
@@ -84,7 +95,10 @@ async fn a_budget_lets_as_many_go_as_it_allows() {
     assert_eq!(cause(&refused), "The disruption budget pdb does not allow evicting pods currently");
     assert!(server.get(&format!("{PODS}/b")).await.ok()["metadata"]["deletionTimestamp"].is_null());
     // One that is leaving already may be told so again.
-    assert_eq!(evict(&server, "a", &json!({"gracePeriodSeconds": 0})).await.code, StatusCode::CREATED);
+    assert_eq!(
+        evict(&server, "a", &json!({"gracePeriodSeconds": 0})).await.code,
+        StatusCode::CREATED
+    );
     assert_eq!(server.get(&format!("{PODS}/a")).await.code, StatusCode::NOT_FOUND);
 }
 
@@ -110,9 +124,15 @@ async fn a_refusal_says_what_the_budget_lacks() {
     }
     // Nobody has looked at it since it was changed.
     budget(&server, "pdb", &json!({"minAvailable": 2}), &json!({"disruptionsAllowed": 1})).await;
-    server.patch(&format!("{BUDGETS}/pdb"), MERGE, &json!({"spec": {"minAvailable": 1}})).await.ok();
+    server
+        .patch(&format!("{BUDGETS}/pdb"), MERGE, &json!({"spec": {"minAvailable": 1}}))
+        .await
+        .ok();
     let refused = evict(&server, "a", &json!({})).await;
-    assert_eq!(cause(&refused), "The disruption budget pdb is still being processed by the server.");
+    assert_eq!(
+        cause(&refused),
+        "The disruption budget pdb is still being processed by the server."
+    );
     assert_eq!(refused.headers["retry-after"], "10");
     budget(&server, "other", &json!({"minAvailable": 0}), &json!({"disruptionsAllowed": 1})).await;
     let (code, _, message) = evict(&server, "a", &json!({})).await.refusal();
@@ -154,10 +174,16 @@ async fn of_many_evictions_at_once_as_many_succeed_as_are_allowed() {
     for name in &names {
         pod(&server, name, "Running", "True").await;
     }
-    budget(&server, "pdb", &json!({"maxUnavailable": 25}), &json!({"disruptionsAllowed": 25, "currentHealthy": 30}))
-        .await;
+    budget(
+        &server,
+        "pdb",
+        &json!({"maxUnavailable": 25}),
+        &json!({"disruptionsAllowed": 25, "currentHealthy": 30}),
+    )
+    .await;
     let options = json!({});
-    let answers = futures::future::join_all(names.iter().map(|name| evict(&server, name, &options))).await;
+    let answers =
+        futures::future::join_all(names.iter().map(|name| evict(&server, name, &options))).await;
     let codes = |code: u16| answers.iter().filter(|answer| answer.code.as_u16() == code).count();
     assert_eq!((codes(201), codes(429)), (25, 5));
 }

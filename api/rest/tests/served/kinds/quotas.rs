@@ -24,18 +24,28 @@ fn at_level(config: &mut Config, level: u32) {
 
 async fn limit(server: &Server, name: &str, secrets: &str) {
     let status = json!({"hard": {"secrets": secrets}, "used": {"secrets": "0"}});
-    let quota = json!({"metadata": {"name": name}, "spec": {"hard": status["hard"]}, "status": status});
+    let quota =
+        json!({"metadata": {"name": name}, "spec": {"hard": status["hard"]}, "status": status});
     server.post(QUOTAS, &quota).await.ok();
     server.put(&format!("{QUOTAS}/{name}/status"), &quota).await.ok();
 }
 
 async fn used(server: &Server) -> Value {
     let quotas = server.get(QUOTAS).await.ok();
-    quotas["items"].as_array().unwrap().iter().map(|quota| quota["status"]["used"]["secrets"].clone()).collect()
+    quotas["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|quota| quota["status"]["used"]["secrets"].clone())
+        .collect()
 }
 
 async fn create(server: &Server, name: &str, query: &str) -> u16 {
-    server.post(&format!("{SECRETS}?{query}"), &json!({"metadata": {"name": name}})).await.code.as_u16()
+    server
+        .post(&format!("{SECRETS}?{query}"), &json!({"metadata": {"name": name}}))
+        .await
+        .code
+        .as_u16()
 }
 
 #[tokio::test]
@@ -71,7 +81,10 @@ async fn a_lagging_master_cannot_take_room_that_is_gone() {
         follower.lag_at(store.snapshot());
         assert_eq!(create(&server, "b", "").await, 201);
         assert_eq!(create(&lagging, "c", "").await, 403);
-        assert_eq!((server.get(&format!("{SECRETS}/c")).await.code.as_u16(), used(&server).await), (404, json!(["2"])));
+        assert_eq!(
+            (server.get(&format!("{SECRETS}/c")).await.code.as_u16(), used(&server).await),
+            (404, json!(["2"]))
+        );
         let quota = server.get("/api/v1/namespaces/default/resourcequotas/small").await.ok();
         assert!(quota["metadata"]["annotations"].is_null(), "no charge is left pending");
     }
@@ -107,7 +120,11 @@ async fn concurrent_writes_keep_their_own_answers() {
             let mut writes = join_all(names.map(|name| create(&server, name, "")));
             assert!(poll!(&mut writes).is_pending());
             drop(gate);
-            assert_eq!((writes.await, used(&server).await), (codes.into(), json!([expected])), "level {level}");
+            assert_eq!(
+                (writes.await, used(&server).await),
+                (codes.into(), json!([expected])),
+                "level {level}"
+            );
         }
     }
 }
@@ -116,7 +133,8 @@ async fn concurrent_writes_keep_their_own_answers() {
 async fn a_quota_that_counts_quotas_exists_when_created_again() {
     let server = Server::new().await;
     let status = json!({"hard": {"resourcequotas": "9"}, "used": {"resourcequotas": "1"}});
-    let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": status["hard"]}, "status": status});
+    let quota =
+        json!({"metadata": {"name": "q"}, "spec": {"hard": status["hard"]}, "status": status});
     server.post(QUOTAS, &quota).await.ok();
     server.put(&format!("{QUOTAS}/q/status"), &quota).await.ok();
     assert_eq!(server.post(QUOTAS, &quota).await.json()["reason"], "AlreadyExists");
@@ -128,9 +146,15 @@ async fn a_usage_that_is_not_canonical_is_charged_too() {
     let server = Server::new().await;
     limit(&server, "small", "3").await;
     let quota = json!({"metadata": {"name": "small"}, "status": {"hard": {"secrets": "3"}, "used": {"secrets": "+1"}}});
-    assert_eq!(server.put(&format!("{QUOTAS}/small/status"), &quota).await.ok()["status"]["used"]["secrets"], "+1");
+    assert_eq!(
+        server.put(&format!("{QUOTAS}/small/status"), &quota).await.ok()["status"]["used"]["secrets"],
+        "+1"
+    );
     for (name, code, expected) in [("a", 201, "2"), ("b", 201, "3"), ("c", 403, "3")] {
-        assert_eq!((create(&server, name, "").await, used(&server).await), (code, json!([expected])));
+        assert_eq!(
+            (create(&server, name, "").await, used(&server).await),
+            (code, json!([expected]))
+        );
     }
 }
 
@@ -162,6 +186,9 @@ async fn charges_wait_for_an_update_that_keeps_losing() {
             administrator.put(&path, &lower().await).await.ok();
         }
         assert_eq!(next.await, code);
-        assert_eq!((create(&server, "c", "").await, begun.elapsed()), (code, Duration::from_millis(waited_ms)));
+        assert_eq!(
+            (create(&server, "c", "").await, begun.elapsed()),
+            (code, Duration::from_millis(waited_ms))
+        );
     }
 }

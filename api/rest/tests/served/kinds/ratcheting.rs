@@ -18,7 +18,8 @@ async fn a_stored_invalid_object_is_read_updated_and_deleted() {
     let mut object = behavior("Fastest");
     object["metadata"] = json!({"name": "web", "finalizers": ["example.com/hold"]});
     object["spec"]["maxReplicas"] = 3.into();
-    object["spec"]["scaleTargetRef"] = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"});
+    object["spec"]["scaleTargetRef"] =
+        json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"});
     assert_eq!(server.post(HOME, &object).await.code, StatusCode::UNPROCESSABLE_ENTITY);
     server.store_unchecked("autoscaling", "horizontalpodautoscalers", &object).await;
 
@@ -28,7 +29,10 @@ async fn a_stored_invalid_object_is_read_updated_and_deleted() {
     server.put(&path, &stored).await.ok();
     let changed = server.patch(&path, MERGE, &json!({"spec": {"maxReplicas": 5}})).await.ok();
     assert_eq!(changed["spec"]["maxReplicas"], 5);
-    let status = server.patch(&format!("{path}/status"), MERGE, &json!({"status": {"desiredReplicas": 2}})).await.ok();
+    let status = server
+        .patch(&format!("{path}/status"), MERGE, &json!({"status": {"desiredReplicas": 2}}))
+        .await
+        .ok();
     assert_eq!(status["status"]["desiredReplicas"], 2);
 
     for (patch, field) in [
@@ -37,7 +41,10 @@ async fn a_stored_invalid_object_is_read_updated_and_deleted() {
     ] {
         let refusal = server.patch(&path, MERGE, &patch).await.json();
         let causes = refusal["details"]["causes"].as_array().unwrap();
-        assert_eq!(causes.iter().map(|cause| cause["field"].as_str().unwrap()).collect::<Vec<_>>(), [field]);
+        assert_eq!(
+            causes.iter().map(|cause| cause["field"].as_str().unwrap()).collect::<Vec<_>>(),
+            [field]
+        );
     }
 
     server.delete(&path, &json!({})).await.ok();

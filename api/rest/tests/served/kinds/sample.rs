@@ -13,8 +13,11 @@ use crate::recorded::{differences, normalise};
 use crate::server::{Answer, Server};
 
 /// The user that kubediff asks as.
-const HEADERS: [(&str, &str); 3] =
-    [("content-type", "application/json"), ("impersonate-user", "kubediff"), ("impersonate-group", "system:masters")];
+const HEADERS: [(&str, &str); 3] = [
+    ("content-type", "application/json"),
+    ("impersonate-user", "kubediff"),
+    ("impersonate-group", "system:masters"),
+];
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -40,8 +43,10 @@ fn edit(value: &mut Value, path: &[Value], new: Option<&Value>) {
         (Some(name), _) if removes => drop(value.as_object_mut().map(|fields| fields.remove(name))),
         (Some(name), _) => edit(&mut value[name], rest, new),
         (None, index) => {
-            let (mut items, index) =
-                (value.as_array().cloned().unwrap_or_default(), usize::try_from(index.unwrap()).unwrap());
+            let (mut items, index) = (
+                value.as_array().cloned().unwrap_or_default(),
+                usize::try_from(index.unwrap()).unwrap(),
+            );
             items.resize(items.len().max(index + 1), Value::Null);
             if removes {
                 drop(items.remove(index))
@@ -66,20 +71,25 @@ fn without_managers(object: Value) -> Value {
 /// `start` is the answer to the request without edits.
 fn compare(line: &Line, start: &Value, answer: &Answer) -> Vec<String> {
     let (mut out, body) = (Vec::new(), answer.json());
-    let mut differ = |name: &str, expected: Value, found: Value| differences(name, &expected, &found, &mut out);
+    let mut differ =
+        |name: &str, expected: Value, found: Value| differences(name, &expected, &found, &mut out);
     differ("code", line.code.into(), answer.code.as_u16().into());
     let listed = |set: &BTreeSet<String>| set.iter().map(String::as_str).collect::<Value>();
     if answer.code.is_success() {
-        let mut objects = [edited(&edited(start, &line.edits), &line.fixes), body].map(without_managers);
+        let mut objects =
+            [edited(&edited(start, &line.edits), &line.fixes), body].map(without_managers);
         objects.iter_mut().for_each(normalise);
         let [expected, found] = objects;
         differ("", expected, found);
         let texts = answer.headers.get_all("warning").iter().map(|value| value.to_str().unwrap());
-        let start = |text: &str| text["299 - \"".len()..text.len() - 1].split(": ").next().unwrap().to_owned();
+        let start = |text: &str| {
+            text["299 - \"".len()..text.len() - 1].split(": ").next().unwrap().to_owned()
+        };
         differ("warnings", listed(&line.warnings), listed(&texts.map(start).collect()));
     } else {
         let cause = |cause: &Value| {
-            let [field, reason] = ["field", "reason"].map(|name| cause[name].as_str().unwrap_or_default());
+            let [field, reason] =
+                ["field", "reason"].map(|name| cause[name].as_str().unwrap_or_default());
             format!("{field} {}", reason.trim_start_matches("FieldValue"))
         };
         let causes = body["details"]["causes"].as_array().into_iter().flatten().map(cause);
@@ -104,15 +114,19 @@ async fn mutations_are_answered_as_by_a_kube_apiserver() {
                 continue;
             }
             "base" => {
-                let answer = send(Method::POST, format!("{}?dryRun=All", line.path), &line.object).await;
+                let answer =
+                    send(Method::POST, format!("{}?dryRun=All", line.path), &line.object).await;
                 (base, stored) = (line, None);
                 compare(&base, &base.object, &answer)
             }
             part => {
-                let (mut method, mut path, mut object) = (Method::POST, base.path.clone(), base.object.clone());
+                let (mut method, mut path, mut object) =
+                    (Method::POST, base.path.clone(), base.object.clone());
                 if part != "create" {
                     if stored.is_none() {
-                        stored = Some(without_managers(send(Method::POST, path.clone(), &object).await.ok()));
+                        stored = Some(without_managers(
+                            send(Method::POST, path.clone(), &object).await.ok(),
+                        ));
                     }
                     (method, object) = (Method::PUT, stored.clone().unwrap());
                     path = format!("{path}/{}", object["metadata"]["name"].as_str().unwrap());
@@ -122,13 +136,21 @@ async fn mutations_are_answered_as_by_a_kube_apiserver() {
                     object["status"] = base.object["status"].clone();
                 }
                 path.push_str("?dryRun=All");
-                let answer = send(method.clone(), path.clone(), &edited(&object, &line.edits)).await;
-                let start =
-                    if answer.code.is_success() { send(method, path, &object).await.json() } else { Value::Null };
+                let answer =
+                    send(method.clone(), path.clone(), &edited(&object, &line.edits)).await;
+                let start = if answer.code.is_success() {
+                    send(method, path, &object).await.json()
+                } else {
+                    Value::Null
+                };
                 compare(&line, &start, &answer)
             }
         };
-        findings.extend(found.into_iter().map(|difference| format!("{}: {}: {difference}", index + 1, base.path)));
+        findings.extend(
+            found
+                .into_iter()
+                .map(|difference| format!("{}: {}: {difference}", index + 1, base.path)),
+        );
     }
     assert!(findings.is_empty(), "{} differences:\n{}", findings.len(), findings.join("\n"));
 }

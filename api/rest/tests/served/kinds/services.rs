@@ -36,15 +36,18 @@ async fn both_protocols_of_a_port_have_one_number_on_the_nodes() {
     named[1]["nodePort"] = json!(30_053);
     let spec = json!({"type": "NodePort", "ports": named});
     assert_eq!(numbers(&create(&server, "named", &spec).await)[..2], [30_053, 30_053]);
-    let (code, _, message) = server.post(SERVICES, &json!({"metadata": {"name": "b"}, "spec": spec})).await.refusal();
+    let (code, _, message) =
+        server.post(SERVICES, &json!({"metadata": {"name": "b"}, "spec": spec})).await.refusal();
     let taken = "spec.ports[1].nodePort: Invalid value: 30053: provided port is already allocated";
     assert!(code == 422 && message.ends_with(taken), "{message}");
 
     create(&server, "later", &json!({"ports": ports})).await;
     let later = format!("{SERVICES}/later");
-    let found = numbers(&server.patch(&later, MERGE, &json!({"spec": {"type": "NodePort"}})).await.ok());
+    let found =
+        numbers(&server.patch(&later, MERGE, &json!({"spec": {"type": "NodePort"}})).await.ok());
     assert!(found[0] >= 30_000 && found[0] == found[1], "{found:?}");
-    let found = numbers(&server.patch(&later, MERGE, &json!({"spec": {"type": "ClusterIP"}})).await.ok());
+    let found =
+        numbers(&server.patch(&later, MERGE, &json!({"spec": {"type": "ClusterIP"}})).await.ok());
     assert_eq!(found, [0, 0, 0]);
 }
 
@@ -58,7 +61,12 @@ async fn a_load_balancer_that_asks_the_nodes_has_a_number_for_that() {
     let taken = json!({"type": "NodePort", "ports": [{"port": 80, "nodePort": number}]});
     server.post(SERVICES, &json!({"metadata": {"name": "other"}, "spec": taken})).await.refusal();
     // A dry run takes nothing away from who has it.
-    let dry = server.post(&format!("{SERVICES}?dryRun=All"), &json!({"metadata": {"name": "dry"}, "spec": spec})).await;
+    let dry = server
+        .post(
+            &format!("{SERVICES}?dryRun=All"),
+            &json!({"metadata": {"name": "dry"}, "spec": spec}),
+        )
+        .await;
     assert!(dry.ok()["spec"]["healthCheckNodePort"].is_u64());
     let cluster_wide = json!({"spec": {"externalTrafficPolicy": "Cluster"}});
     let changed = server.patch(&format!("{SERVICES}/web"), MERGE, &cluster_wide).await.ok();
@@ -70,14 +78,16 @@ async fn a_load_balancer_that_asks_the_nodes_has_a_number_for_that() {
 async fn a_load_balancer_keeps_node_ports_that_it_names() {
     let server = Server::new().await;
     let ports = json!([port("TCP", 80), {"name": "n", "port": 81, "nodePort": 30_081}]);
-    let spec = json!({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "ports": ports});
+    let spec =
+        json!({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "ports": ports});
     assert_eq!(numbers(&create(&server, "web", &spec).await), [0, 30_081]);
 }
 
 #[tokio::test]
 async fn the_last_finalizer_frees_address_and_node_port() {
     let (server, path) = (Server::new().await, format!("{SERVICES}/web"));
-    let made = create(&server, "web", &json!({"type": "NodePort", "ports": [port("TCP", 80)]})).await;
+    let made =
+        create(&server, "web", &json!({"type": "NodePort", "ports": [port("TCP", 80)]})).await;
     let finalizers = |names: Value| json!({"metadata": {"finalizers": names}});
     server.patch(&path, MERGE, &finalizers(json!(["example.com/wait"]))).await.ok();
     server.delete(&path, &json!({})).await.ok();
@@ -89,24 +99,31 @@ async fn the_last_finalizer_frees_address_and_node_port() {
 async fn a_headless_service_that_gets_a_selector_must_fit_the_clusters_families() {
     let server = Server::new().await;
     create(&server, "db", &json!({"clusterIP": "None"})).await;
-    let (path, mut patch) = (format!("{SERVICES}/db"), json!({"spec": {"selector": {"app": "db"}}}));
+    let (path, mut patch) =
+        (format!("{SERVICES}/db"), json!({"spec": {"selector": {"app": "db"}}}));
     let (code, _, message) = server.patch(&path, MERGE, &patch).await.refusal();
     assert!(code == 422 && message.contains("not configured for dual-stack services"), "{message}");
     patch["spec"]["ipFamilies"] = Value::Null;
     let (code, _, message) = server.patch(&path, MERGE, &patch).await.refusal();
     assert!(code == 422 && !message.contains("ipFamilies"), "{message}");
     patch["spec"]["ipFamilyPolicy"] = "SingleStack".into();
-    assert_eq!(server.patch(&path, MERGE, &patch).await.ok()["spec"]["ipFamilies"], json!(["IPv4"]));
+    assert_eq!(
+        server.patch(&path, MERGE, &patch).await.ok()["spec"]["ipFamilies"],
+        json!(["IPv4"])
+    );
 }
 
 #[tokio::test]
 async fn every_port_of_a_range_is_used() {
     let first = Server::new().await;
     let server = first.member(first.store.clone(), |config| config.node_ports = (100, 399)).await;
-    let ports: Value = (1..=300).map(|number| json!({"name": format!("p{number}"), "port": number})).collect();
-    let mut found = numbers(&create(&server, "all", &json!({"type": "NodePort", "ports": ports})).await);
+    let ports: Value =
+        (1..=300).map(|number| json!({"name": format!("p{number}"), "port": number})).collect();
+    let mut found =
+        numbers(&create(&server, "all", &json!({"type": "NodePort", "ports": ports})).await);
     found.sort_unstable();
     assert_eq!(found, Vec::from_iter(100..=399));
-    let more = json!({"metadata": {"name": "more"}, "spec": {"type": "NodePort", "ports": [{"port": 1}]}});
+    let more =
+        json!({"metadata": {"name": "more"}, "spec": {"type": "NodePort", "ports": [{"port": 1}]}});
     assert!(server.post(SERVICES, &more).await.refusal().2.ends_with("range is full"));
 }

@@ -131,7 +131,10 @@ async fn refusals_have_kubernetes_codes_and_words() {
     ];
     for (method, path, headers, body, code, reason, message) in cases {
         let (found, why, said) = server.send(method.clone(), path, headers, body).await.refusal();
-        assert!(found == code && why == reason && said.starts_with(message), "{method} {path}: {found} {why} {said}");
+        assert!(
+            found == code && why == reason && said.starts_with(message),
+            "{method} {path}: {found} {why} {said}"
+        );
     }
     let invalid = server.post(MAPS, &map("B_")).await.json();
     assert_eq!(invalid["details"]["causes"][0]["field"], "metadata.name");
@@ -141,7 +144,8 @@ async fn refusals_have_kubernetes_codes_and_words() {
 #[tokio::test]
 async fn what_is_too_large_is_refused() {
     let server = Server::new().await;
-    let object = |bytes: usize| json!({"metadata": {"name": "big"}, "data": {"k": "x".repeat(bytes)}});
+    let object =
+        |bytes: usize| json!({"metadata": {"name": "big"}, "data": {"k": "x".repeat(bytes)}});
     let (code, reason, _) = server.post(MAPS, &object(3 * 1024 * 1024)).await.refusal();
     assert_eq!((code, reason.as_str()), (413, "RequestEntityTooLarge"), "a body");
     // ConfigMaps have a limit of their own, below that of objects.
@@ -166,14 +170,25 @@ async fn changes_of_something_else_conflict() {
     other["metadata"]["resourceVersion"] = Value::Null;
     other["metadata"]["uid"] = "11111111-2222-3333-4444-555555555555".into();
     let (code, _, message) = server.put(&path, &other).await.refusal();
-    assert!(code == 409 && message.contains("Precondition failed: UID in precondition"), "{message}");
+    assert!(
+        code == 409 && message.contains("Precondition failed: UID in precondition"),
+        "{message}"
+    );
     // Without a revision, the last word stands.
     server.put(&path, &map("a")).await.ok();
     let (code, _, message) = server.put(&path, &map("b")).await.refusal();
-    assert_eq!((code, message.as_str()), (400, "the name of the object (b) does not match the name on the URL (a)"));
+    assert_eq!(
+        (code, message.as_str()),
+        (400, "the name of the object (b) does not match the name on the URL (a)")
+    );
     let old_version = &old["metadata"]["resourceVersion"];
-    let stale =
-        server.patch(&path, MERGE, &json!({"metadata": {"resourceVersion": old_version}, "data": {"k": "3"}})).await;
+    let stale = server
+        .patch(
+            &path,
+            MERGE,
+            &json!({"metadata": {"resourceVersion": old_version}, "data": {"k": "3"}}),
+        )
+        .await;
     assert_eq!(stale.code, StatusCode::CONFLICT);
     for preconditions in [json!({"uid": "another"}), json!({"resourceVersion": old_version})] {
         let refused = server.delete(&path, &json!({"preconditions": preconditions})).await;
@@ -186,7 +201,10 @@ async fn changes_of_something_else_conflict() {
 #[tokio::test]
 async fn a_change_of_nothing_writes_nothing() {
     let server = Server::new().await;
-    let made = server.post(MAPS, &json!({"metadata": {"name": "a"}, "data": {"x": "1", "y": "2"}})).await.ok();
+    let made = server
+        .post(MAPS, &json!({"metadata": {"name": "a"}, "data": {"x": "1", "y": "2"}}))
+        .await
+        .ok();
     let path = format!("{MAPS}/a");
     let revision = &made["metadata"]["resourceVersion"];
     let same = server.put(&path, &made).await.ok();
@@ -206,9 +224,13 @@ async fn a_dry_run_answers_and_changes_nothing() {
     assert_eq!((made.code, made.ok()["metadata"]["uid"].is_string()), (StatusCode::CREATED, true));
     assert_eq!(server.get(&format!("{MAPS}/a")).await.code, StatusCode::NOT_FOUND);
     server.post(MAPS, &map("a")).await.ok();
-    assert_eq!(server.post(&format!("{MAPS}?dryRun=All"), &map("a")).await.code, StatusCode::CONFLICT);
+    assert_eq!(
+        server.post(&format!("{MAPS}?dryRun=All"), &map("a")).await.code,
+        StatusCode::CONFLICT
+    );
     let path = format!("{MAPS}/a");
-    let patched = server.patch(&format!("{path}?dryRun=All"), MERGE, &json!({"data": {"k": "2"}})).await.ok();
+    let patched =
+        server.patch(&format!("{path}?dryRun=All"), MERGE, &json!({"data": {"k": "2"}})).await.ok();
     assert_eq!(patched["data"]["k"], "2");
     server.send(Method::DELETE, &format!("{path}?dryRun=All"), &[], "").await.ok();
     server.delete(&path, &json!({"dryRun": ["All"]})).await.ok();
@@ -227,11 +249,18 @@ async fn finalizers_hold_an_object_until_they_are_gone() {
     assert_eq!(marked["kind"], "ConfigMap");
     assert!(marked["metadata"]["deletionTimestamp"].is_string());
     let revision = marked["metadata"]["resourceVersion"].clone();
-    assert_eq!(server.delete(&path, &json!({})).await.ok()["metadata"]["resourceVersion"], revision, "marked once");
-    let (code, _, message) =
-        server.patch(&path, MERGE, &json!({"metadata": {"finalizers": ["example.com/hold", "b/c"]}})).await.refusal();
+    assert_eq!(
+        server.delete(&path, &json!({})).await.ok()["metadata"]["resourceVersion"],
+        revision,
+        "marked once"
+    );
+    let (code, _, message) = server
+        .patch(&path, MERGE, &json!({"metadata": {"finalizers": ["example.com/hold", "b/c"]}}))
+        .await
+        .refusal();
     assert!(
-        code == 422 && message.contains("no new finalizers can be added if the object is being deleted"),
+        code == 422
+            && message.contains("no new finalizers can be added if the object is being deleted"),
         "{message}"
     );
     let last = server.patch(&path, MERGE, &json!({"metadata": {"finalizers": null}})).await.ok();
@@ -244,9 +273,11 @@ async fn finalizers_hold_an_object_until_they_are_gone() {
         let marked = server.delete(&path, &json!({"propagationPolicy": policy})).await.ok();
         assert_eq!(marked["metadata"]["finalizers"], json!([finalizer]));
     }
-    let (code, _, message) = server.delete(&path, &json!({"propagationPolicy": "Sideways"})).await.refusal();
+    let (code, _, message) =
+        server.delete(&path, &json!({"propagationPolicy": "Sideways"})).await.refusal();
     assert!(
-        code == 422 && message.contains("DeleteOptions.meta.k8s.io \"\" is invalid: propagationPolicy"),
+        code == 422
+            && message.contains("DeleteOptions.meta.k8s.io \"\" is invalid: propagationPolicy"),
         "{message}"
     );
 }

@@ -30,7 +30,8 @@ impl DelayProxy {
     /// Forwards connections to `from` on to `to`, with this delay each way.
     pub async fn start(from: SocketAddr, to: SocketAddr, delay: Duration) -> Self {
         let listener = TcpListener::bind(from).await.expect("an address");
-        let (accepted, connections) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let (accepted, connections) =
+            (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let breaks = watch::Sender::new(0);
         let (all, counted, broken) = (accepted.clone(), connections.clone(), breaks.clone());
         let accepting = tokio::spawn(async move {

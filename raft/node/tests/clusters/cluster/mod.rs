@@ -14,12 +14,15 @@ use bytes::Bytes;
 use delay_proxy::DelayProxy;
 use raft_node::environment::Faults;
 use raft_node::{
-    Autopilot, Compaction, Exit, Hooks, Keyring, Limits, MASTERS_GROUP, Node, NodeConfig, PEER_NAME, PeerTls, Scrub,
-    StartError, Timing,
+    Autopilot, Compaction, Exit, Hooks, Keyring, Limits, MASTERS_GROUP, Node, NodeConfig,
+    PEER_NAME, PeerTls, Scrub, StartError, Timing,
 };
 use raft_state::store::{Member, MemberKind, ProposeError, ReadLevel, Store, StoreStatus};
 use raft_state::{Action, ClusterSetting, Command, Expect, ObjectCommand, Outcome, Payload};
-use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    SanType,
+};
 use tempfile::TempDir;
 use tokio::sync::watch;
 
@@ -46,9 +49,15 @@ impl Authority {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::OrganizationName, organization);
         params.subject_alt_names = vec![SanType::DnsName(PEER_NAME.try_into().expect("a name"))];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate");
-        PeerTls { ca_pem: self.pem.clone(), cert_pem: certificate.pem(), key_pem: key.serialize_pem(), external: None }
+        PeerTls {
+            ca_pem: self.pem.clone(),
+            cert_pem: certificate.pem(),
+            key_pem: key.serialize_pem(),
+            external: None,
+        }
     }
 }
 
@@ -224,7 +233,11 @@ impl Cluster {
     pub fn config(&self, slot: u64) -> NodeConfig {
         let member = &self.members[slot as usize - 1];
         let is_first = slot as usize <= self.first;
-        let peers = self.members.iter().map(|m| m.peer_address.clone()).filter(|a| *a != member.peer_address);
+        let peers = self
+            .members
+            .iter()
+            .map(|m| m.peer_address.clone())
+            .filter(|a| *a != member.peer_address);
         NodeConfig {
             id: member.id,
             name: member.name.clone(),
@@ -235,8 +248,16 @@ impl Cluster {
             etcd_url: member.etcd_url.clone(),
             peers: if is_first { Vec::new() } else { peers.collect() },
             data_dir: self.folder.join(&member.name),
-            peer_listen: self.behind_proxies.get(slot as usize - 1).copied().unwrap_or_else(|| listen(member)),
-            initial_members: if is_first { self.members[..self.first].to_vec() } else { Vec::new() },
+            peer_listen: self
+                .behind_proxies
+                .get(slot as usize - 1)
+                .copied()
+                .unwrap_or_else(|| listen(member)),
+            initial_members: if is_first {
+                self.members[..self.first].to_vec()
+            } else {
+                Vec::new()
+            },
             tls: watch::Sender::new(self.authority.issue(MASTERS_GROUP)).subscribe(),
             keyring: keyring(),
             timing: self.timings.get(slot as usize - 1).copied().unwrap_or_default(),
@@ -258,7 +279,10 @@ impl Cluster {
         let name = config.name.clone();
         let exit = match self.exits.clone() {
             Some(said) => {
-                let slot = self.members.iter().position(|member| member.name == name).expect("a member") as u64 + 1;
+                let slot =
+                    self.members.iter().position(|member| member.name == name).expect("a member")
+                        as u64
+                        + 1;
                 Exit::with(move |why| said.lock().expect("a list").push((slot, why.to_owned())))
             }
             None => Exit::with(|why| panic!("{why}")),
@@ -275,8 +299,10 @@ impl Cluster {
 
     pub async fn start_all(&mut self) {
         let slots = 1..=self.nodes.len() as u64;
-        let started = futures::future::join_all(slots.map(|slot| self.try_start(self.config(slot)))).await;
-        self.nodes = started.into_iter().map(|node| Some(node.expect("a member that starts"))).collect();
+        let started =
+            futures::future::join_all(slots.map(|slot| self.try_start(self.config(slot)))).await;
+        self.nodes =
+            started.into_iter().map(|node| Some(node.expect("a member that starts"))).collect();
         self.leader().await;
     }
 
@@ -313,11 +339,15 @@ impl Cluster {
     /// Waits until all running members are ready in one term, and have applied the feature level that a new cluster stores.
     pub async fn settle(&self) {
         let has_level = |node: &Arc<Node>| {
-            node.snapshot().cluster_metadata().setting::<u32>(ClusterSetting::FeatureLevel).is_some()
+            node.snapshot()
+                .cluster_metadata()
+                .setting::<u32>(ClusterSetting::FeatureLevel)
+                .is_some()
         };
         let is_settled = || {
             let all = self.statuses();
-            all.iter().all(|status| status.ready && status.term == all[0].term) && self.running().all(has_level)
+            all.iter().all(|status| status.ready && status.term == all[0].term)
+                && self.running().all(has_level)
         };
         wait_for("the end of the start", || is_settled().then_some(())).await;
     }
@@ -400,7 +430,10 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         let nodes: Vec<_> = self.nodes.drain(..).flatten().collect();
         let ended = std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .expect("a runtime");
             runtime.block_on(async {
                 for node in nodes {
                     node.kill().await;
@@ -451,18 +484,25 @@ pub async fn create(node: &Node, name: &str, deadline: Instant) -> Result<u64, P
 
 /// Waits until a member sees what is wanted.
 #[track_caller]
-pub fn sees_soon(node: &Arc<Node>, what: &str, wanted: impl Fn(&StoreStatus) -> bool) -> impl Future<Output = ()> {
+pub fn sees_soon(
+    node: &Arc<Node>,
+    what: &str,
+    wanted: impl Fn(&StoreStatus) -> bool,
+) -> impl Future<Output = ()> {
     let (mut status, what, node) = (node.status(), what.to_owned(), node.clone());
     let place = std::panic::Location::caller();
     async move {
-        let seen = tokio::time::timeout(TIMEOUT, status.wait_for(|s| wanted(s))).await.is_ok_and(|s| s.is_ok());
+        let seen = tokio::time::timeout(TIMEOUT, status.wait_for(|s| wanted(s)))
+            .await
+            .is_ok_and(|s| s.is_ok());
         assert!(seen, "{place}: {what}: {:?}\n{}", node.status().borrow(), node.describe());
     }
 }
 
 /// Whether a linearizable read at a member sees an object.
 pub async fn sees(node: &Node, name: &str) -> bool {
-    let snapshot = node.read(ReadLevel::Linearizable, Instant::now() + TIMEOUT).await.expect("a read");
+    let snapshot =
+        node.read(ReadLevel::Linearizable, Instant::now() + TIMEOUT).await.expect("a read");
     snapshot.get(&key(name)).is_some()
 }
 
@@ -470,11 +510,22 @@ pub fn keyring() -> Arc<dyn Keyring> {
     /// Encrypts by inverting every bit.
     struct Inverting;
     impl Keyring for Inverting {
-        fn open(&self, _key: &[u8], _key_id: u32, _nonce: &[u8; 12], ciphertext: &[u8]) -> Option<Bytes> {
+        fn open(
+            &self,
+            _key: &[u8],
+            _key_id: u32,
+            _nonce: &[u8; 12],
+            ciphertext: &[u8],
+        ) -> Option<Bytes> {
             Some(ciphertext.iter().map(|b| !b).collect())
         }
         fn seal(&self, _key: &[u8], json: &[u8], splice_at: u32) -> Payload {
-            Payload::Sealed { key_id: 1, nonce: [0; 12], ciphertext: json.iter().map(|b| !b).collect(), splice_at }
+            Payload::Sealed {
+                key_id: 1,
+                nonce: [0; 12],
+                ciphertext: json.iter().map(|b| !b).collect(),
+                splice_at,
+            }
         }
     }
     Arc::new(Inverting)

@@ -16,7 +16,8 @@ use trireme_pki::certificates::{self, CertificateInfo};
 use trireme_pki::reload::key_files;
 use trireme_pki::renewal::{add_names, names_and_issuer};
 use trireme_pki::{
-    CertificateAuthority, CertifiedKey, RenewalPolicy, Subject, keep_copy, kubeconfig, write_private, write_public,
+    CertificateAuthority, CertifiedKey, RenewalPolicy, Subject, keep_copy, kubeconfig,
+    write_private, write_public,
 };
 use trireme_process::confirmation::Confirmation;
 use trireme_process::say;
@@ -120,7 +121,11 @@ struct Client {
 impl Client {
     fn run(&self) -> Result<()> {
         let (cert, key) = (self.authority.join("ca.crt"), self.authority.join("ca.key"));
-        anyhow::ensure!(key.exists(), "{} does not exist: issuing certificates requires the CA's key", key.display());
+        anyhow::ensure!(
+            key.exists(),
+            "{} does not exist: issuing certificates requires the CA's key",
+            key.display()
+        );
         let authority = CertificateAuthority::open_or_generate(&cert, &key)?;
         let subject = Subject {
             common_name: self.user.clone(),
@@ -136,7 +141,8 @@ impl Client {
         }
         let [_, key] = key_files(&stem);
         if key.exists() {
-            self.confirmation.ask(&format!("This replaces {} and its certificate.", key.display()))?;
+            self.confirmation
+                .ask(&format!("This replaces {} and its certificate.", key.display()))?;
             say!("replacing {}", key.display());
         }
         authority.issue_for(&subject, self.valid_days)?.write(&stem)?;
@@ -184,12 +190,19 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
 
 fn show(files: &[PathBuf]) -> Result<()> {
     for path in files {
-        let pem = client_certificate(path).with_context(|| format!("reading {}", path.display()))?;
-        let certificate = CertificateInfo::read("", &pem).with_context(|| path.display().to_string())?;
-        let days = (certificate.not_after - trireme_process::clock::now_us() / 1_000_000) as f64 / 86_400.0;
+        let pem =
+            client_certificate(path).with_context(|| format!("reading {}", path.display()))?;
+        let certificate =
+            CertificateInfo::read("", &pem).with_context(|| path.display().to_string())?;
+        let days = (certificate.not_after - trireme_process::clock::now_us() / 1_000_000) as f64
+            / 86_400.0;
         let until = api_kinds::time::rfc3339(certificate.not_after * 1_000_000);
         let serial = certificates::parse(&pem)?.serial;
-        say!("{}\t{}\tuntil {until} ({days:.1} days)\tserial {serial}", path.display(), certificate.subject);
+        say!(
+            "{}\t{}\tuntil {until} ({days:.1} days)\tserial {serial}",
+            path.display(),
+            certificate.subject
+        );
     }
     Ok(())
 }
@@ -222,10 +235,14 @@ impl Issue {
             overwrite::check_cluster(folder, existing.as_ref())?;
         }
         for node in &self.nodes {
-            overwrite::check_user(&node.folder.join(&node.name), &Subject::node(&node.name).common_name)?;
+            overwrite::check_user(
+                &node.folder.join(&node.name),
+                &Subject::node(&node.name).common_name,
+            )?;
         }
         let authority = CertificateAuthority::open_or_generate(&cert, &key)?;
-        let keyrings: Vec<PathBuf> = self.masters.iter().map(|master| master.folder.join("secrets.key")).collect();
+        let keyrings: Vec<PathBuf> =
+            self.masters.iter().map(|master| master.folder.join("secrets.key")).collect();
         overwrite::distribute_keyring(&self.authority.join("secrets.key"), &keyrings)?;
         let issue = |stem: &Path, subject: &Subject| self.issue(&authority, stem, subject, &[]);
         let trusted = |folder: &Path| overwrite::write_ca(folder, &authority);
@@ -257,8 +274,10 @@ impl Issue {
     /// The server in the administrator's kubeconfig, which kubectl may have rewritten as YAML.
     fn earlier_server(&self) -> Option<String> {
         let text = std::fs::read(self.admin.join("kubeconfig")).ok()?;
-        let config = api_schema::yaml::read(&text, api_schema::yaml::PlainScalars::Text).ok()?.value;
-        let cluster = config["clusters"].as_array()?.iter().find(|cluster| cluster["name"] == "trireme")?;
+        let config =
+            api_schema::yaml::read(&text, api_schema::yaml::PlainScalars::Text).ok()?.value;
+        let cluster =
+            config["clusters"].as_array()?.iter().find(|cluster| cluster["name"] == "trireme")?;
         cluster["cluster"]["server"].as_str().map(str::to_owned)
     }
 
@@ -273,14 +292,18 @@ impl Issue {
         let mut subject = subject.clone();
         add_names(&mut subject.names, required);
         let policy = RenewalPolicy { validity: self.valid_days, force: self.renew };
-        let Ok(old) = CertifiedKey::read(stem) else { return authority.read_or_renew(stem, &subject, &policy) };
-        let (mut names, issuer) = names_and_issuer(&old.cert_pem).with_context(|| stem.display().to_string())?;
+        let Ok(old) = CertifiedKey::read(stem) else {
+            return authority.read_or_renew(stem, &subject, &policy);
+        };
+        let (mut names, issuer) =
+            names_and_issuer(&old.cert_pem).with_context(|| stem.display().to_string())?;
         let lacks_names = add_names(&mut names, required);
         add_names(&mut subject.names, &names);
         let files = key_files(stem);
         let is_own = issuer == authority.own.subject;
         if policy.is_due(&old)?
-            || (is_own && authority.is_postdated(&old, trireme_process::clock::now_us() / 1_000_000)?)
+            || (is_own
+                && authority.is_postdated(&old, trireme_process::clock::now_us() / 1_000_000)?)
         {
             if !is_own {
                 files.iter().try_for_each(|file| keep_copy(file, ""))?;
@@ -293,7 +316,10 @@ impl Issue {
             return Ok(new);
         }
         if lacks_names {
-            say!("{} lacks a name of --san, but was issued by {issuer}: --renew replaces it", files[0].display());
+            say!(
+                "{} lacks a name of --san, but was issued by {issuer}: --renew replaces it",
+                files[0].display()
+            );
         }
         Ok(old)
     }
@@ -330,15 +356,29 @@ mod tests {
         issue.masters.push(place("m2"));
         issue.run().unwrap();
         assert_eq!(std::fs::read_to_string(at("m1/apiserver.crt")).unwrap(), before);
-        assert_eq!(std::fs::read(at("m1/secrets.key")).unwrap(), std::fs::read(at("m2/secrets.key")).unwrap());
-        for name in ["m1/ca.crt", "m2/peer.key", "n1/n1.key", "front/ca.crt", "admin/kubeconfig", "authority/ca.key"] {
+        assert_eq!(
+            std::fs::read(at("m1/secrets.key")).unwrap(),
+            std::fs::read(at("m2/secrets.key")).unwrap()
+        );
+        for name in [
+            "m1/ca.crt",
+            "m2/peer.key",
+            "n1/n1.key",
+            "front/ca.crt",
+            "admin/kubeconfig",
+            "authority/ca.key",
+        ] {
             assert!(at(name).exists(), "{name}");
         }
         assert!(!at("m1/ca.key").exists());
         issue.renew = true;
         issue.server = None;
         issue.run().unwrap();
-        assert!(std::fs::read_to_string(at("admin/kubeconfig")).unwrap().contains("https://10.1.2.3:6443"));
+        assert!(
+            std::fs::read_to_string(at("admin/kubeconfig"))
+                .unwrap()
+                .contains("https://10.1.2.3:6443")
+        );
         assert_ne!(std::fs::read_to_string(at("m1/apiserver.crt")).unwrap(), before);
     }
 

@@ -16,7 +16,12 @@ const COMPOSE_VOLUMES: &str = "/volumes";
 
 /// The certificates of the CAs that an authority trusts or has replaced.
 fn known_cas(authority: &CertificateAuthority) -> String {
-    authority.predecessors().into_iter().map(|earlier| earlier.pem).chain([authority.cert_pem.clone()]).collect()
+    authority
+        .predecessors()
+        .into_iter()
+        .map(|earlier| earlier.pem)
+        .chain([authority.cert_pem.clone()])
+        .collect()
 }
 
 /// Whether a directory has keys that cannot be made again.
@@ -28,11 +33,15 @@ pub fn is_of_a_master(directory: &Path) -> bool {
 pub fn check_cluster(directory: &Path, authority: Option<&CertificateAuthority>) -> Result<()> {
     let ca = directory.join("ca.crt");
     let mut files = fs::read_dir(directory).into_iter().flatten().flatten();
-    if !ca.exists() || !files.any(|file| file.path().extension().is_some_and(|ending| ending == "key")) {
+    if !ca.exists()
+        || !files.any(|file| file.path().extension().is_some_and(|ending| ending == "key"))
+    {
         return Ok(());
     }
     let trusted = read_file(&ca)?;
-    if entries(&trusted).is_empty() || authority.is_some_and(|authority| share_a_ca(&trusted, &known_cas(authority))) {
+    if entries(&trusted).is_empty()
+        || authority.is_some_and(|authority| share_a_ca(&trusted, &known_cas(authority)))
+    {
         return Ok(());
     }
     let shown = directory.display();
@@ -46,15 +55,26 @@ pub fn check_cluster(directory: &Path, authority: Option<&CertificateAuthority>)
     } else {
         "give --authority the directory with that cluster's ca.key".to_owned()
     };
-    bail!("{shown} belongs to a cluster whose CA is not in --authority, so nothing was changed: {advice}")
+    bail!(
+        "{shown} belongs to a cluster whose CA is not in --authority, so nothing was changed: {advice}"
+    )
 }
 
 /// Fails if the files for this user's certificate are in use for something else.
 pub fn check_user(stem: &Path, user: &str) -> Result<()> {
     let [cert, key] = key_files(stem);
-    let is_own = read_file(&cert).and_then(|pem| certificates::parse(&pem)).is_ok_and(|found| found.user == user);
-    ensure!(!cert.ends_with("ca.crt"), "the certificate of {user} would have the file name of the CA's");
-    ensure!(is_own || !key.exists(), "{} is not a key of {user}: choose another directory", key.display());
+    let is_own = read_file(&cert)
+        .and_then(|pem| certificates::parse(&pem))
+        .is_ok_and(|found| found.user == user);
+    ensure!(
+        !cert.ends_with("ca.crt"),
+        "the certificate of {user} would have the file name of the CA's"
+    );
+    ensure!(
+        is_own || !key.exists(),
+        "{} is not a key of {user}: choose another directory",
+        key.display()
+    );
     Ok(())
 }
 
@@ -64,7 +84,8 @@ pub fn write_ca(directory: &Path, authority: &CertificateAuthority) -> Result<()
     let path = directory.join("ca.crt");
     let present = read_file(&path).unwrap_or_default();
     let known = known_cas(authority);
-    let trusts_more = authority.own.is_in(&present) && entries(&present).iter().any(|ca| !ca.is_in(&known));
+    let trusts_more =
+        authority.own.is_in(&present) && entries(&present).iter().any(|ca| !ca.is_in(&known));
     if trusts_more {
         say!("{} is kept: it contains additional CAs", path.display());
     } else if present != authority.cert_pem {
@@ -75,7 +96,8 @@ pub fn write_ca(directory: &Path, authority: &CertificateAuthority) -> Result<()
 
 /// Copies the authority's keyring to the masters, except where a key would be lost. An authority without one takes a master's.
 pub fn distribute_keyring(source: &Path, targets: &[PathBuf]) -> Result<()> {
-    let (present, missing): (Vec<&PathBuf>, Vec<&PathBuf>) = targets.iter().partition(|path| path.exists());
+    let (present, missing): (Vec<&PathBuf>, Vec<&PathBuf>) =
+        targets.iter().partition(|path| path.exists());
     if let Some(first) = present.first()
         && !source.exists()
     {
@@ -85,8 +107,12 @@ pub fn distribute_keyring(source: &Path, targets: &[PathBuf]) -> Result<()> {
     for path in present {
         let own = Keyring::open(path)?;
         if !keyring.has_keys_of(&own) {
-            let difference = format!("{} has a key that {} lacks", path.display(), source.display());
-            ensure!(missing.is_empty(), "{difference}: first copy it into the directories of the new masters");
+            let difference =
+                format!("{} has a key that {} lacks", path.display(), source.display());
+            ensure!(
+                missing.is_empty(),
+                "{difference}: first copy it into the directories of the new masters"
+            );
             say!("{difference}, and is kept");
         } else if own.text() != keyring.text() {
             let updated = Keyring::open(source)?;

@@ -45,13 +45,17 @@ impl Revoke {
             serials.push(serial_of(path).with_context(|| format!("reading {}", path.display()))?);
         }
         let own = certificates::parse(&access.kubernetes()?.cert_pem)?;
-        let is_own = |serial: &String| raft_node::Certificate::normalize_serial(serial).as_ref() == Some(&own.serial);
+        let is_own = |serial: &String| {
+            raft_node::Certificate::normalize_serial(serial).as_ref() == Some(&own.serial)
+        };
         let locks_out = users.contains(&own.user) || serials.iter().any(is_own);
         let of_users = users.iter().map(|user| format!("all certificates of {user}"));
-        let all: Vec<String> =
-            of_users.chain(serials.iter().map(|serial| format!("the certificate {serial}"))).collect();
+        let all: Vec<String> = of_users
+            .chain(serials.iter().map(|serial| format!("the certificate {serial}")))
+            .collect();
         let warning = if locks_out { format!("\n{LOCKOUT}") } else { String::new() };
-        confirmation.ask(&format!("This revokes {}, and cannot be undone.{warning}", all.join(", ")))?;
+        confirmation
+            .ask(&format!("This revokes {}, and cannot be undone.{warning}", all.join(", ")))?;
         let request = v1::RevokeRequest { serials: serials.clone(), users: users.clone() };
         let note = access.client(DEADLINE)?.revoke(request).await.context("revoking")?;
         for serial in serials {
@@ -73,8 +77,9 @@ impl Revoke {
 /// The serial number of the first certificate in a file.
 fn serial_of(path: &Path) -> Result<String> {
     let pem = client_certificate(path)?;
-    let first =
-        x509_parser::pem::Pem::iter_from_buffer(pem.as_bytes()).flatten().find(|pem| pem.label == "CERTIFICATE");
+    let first = x509_parser::pem::Pem::iter_from_buffer(pem.as_bytes())
+        .flatten()
+        .find(|pem| pem.label == "CERTIFICATE");
     let is_ca = first.is_some_and(|first| first.parse_x509().is_ok_and(|parsed| parsed.is_ca()));
     ensure!(!is_ca, "it is the certificate of a CA: only those of clients can be revoked");
     Ok(certificates::parse(&pem)?.serial)
@@ -92,10 +97,15 @@ pub struct List {
 
 impl List {
     pub async fn run(self) -> Result<()> {
-        let all = self.access.client(DEADLINE)?.revocations().await.context("listing revocations")?;
-        let since = |revocation: &v1::Revocation| rfc3339(revocation.revoked_s.saturating_mul(1_000_000));
+        let all =
+            self.access.client(DEADLINE)?.revocations().await.context("listing revocations")?;
+        let since =
+            |revocation: &v1::Revocation| rfc3339(revocation.revoked_s.saturating_mul(1_000_000));
         let value = |one: &v1::Revocation| json!({"kind": one.kind.as_str(), "name": one.name.as_str(), "revokedAt": since(one)});
-        if !self.output.value(&json!({"revocations": all.iter().map(value).collect::<Vec<Value>>()})) {
+        if !self
+            .output
+            .value(&json!({"revocations": all.iter().map(value).collect::<Vec<Value>>()}))
+        {
             say!("{:<17}{:<22}{}", "KIND", "REVOKED", "NAME");
             for revocation in &all {
                 say!("{:<17}{:<22}{}", revocation.kind, since(revocation), revocation.name);

@@ -60,7 +60,9 @@ pub async fn retire(args: &Args, confirmation: Confirmation) -> Result<()> {
     let (rotation, ca) = Rotation::begin(args).await?;
     ensure!(ca.has_predecessor() && !ca.has_successor(), "finish `trireme certs rotate-ca` first");
     if ca.trusts_predecessor() {
-        confirmation.ask("All kubeconfigs and client certificates from before the rotation will stop working.")?;
+        confirmation.ask(
+            "All kubeconfigs and client certificates from before the rotation will stop working.",
+        )?;
         rotation.reach(&ca, "have certificates of the new CA").await?;
     }
     rotation.reach(&ca.alone()?, "trust the new CA alone").await?;
@@ -79,9 +81,12 @@ pub async fn retire(args: &Args, confirmation: Confirmation) -> Result<()> {
 impl<'a> Rotation<'a> {
     /// Checks that every master takes part, and reads this one's CA.
     async fn begin(args: &'a Args) -> Result<(Self, CertificateAuthority)> {
-        let installation = Installation::read()?.filter(|it| it.is_master && rustix::process::geteuid().is_root());
-        let installation = installation.context("run this as root on a master of `trireme install`")?;
-        let connect = |address: String| anyhow::Ok(Client::new(administrator_access(vec![address])?)?);
+        let installation =
+            Installation::read()?.filter(|it| it.is_master && rustix::process::geteuid().is_root());
+        let installation =
+            installation.context("run this as root on a master of `trireme install`")?;
+        let connect =
+            |address: String| anyhow::Ok(Client::new(administrator_access(vec![address])?)?);
         let report = connect(installation.api().to_string())?.get(cluster::PATH).await?;
         let ClusterReport { mut members, .. } = api_json::from_value(report)?;
         members.sort_by_key(|member| member.name != installation.name);
@@ -90,19 +95,31 @@ impl<'a> Rotation<'a> {
             let client = connect(member.api_address)?;
             let found = status(&client).await;
             let found = found.with_context(|| {
-                format!("{} must be ready, and run a version that supports CA rotation", member.name)
+                format!(
+                    "{} must be ready, and run a version that supports CA rotation",
+                    member.name
+                )
             })?;
-            ensure!(found.signer.is_some(), "{} has no ca.key, which every member needs for a rotation", member.name);
+            ensure!(
+                found.signer.is_some(),
+                "{} has no ca.key, which every member needs for a rotation",
+                member.name
+            );
             masters.push((member.name, client));
         }
-        let ca = CertificateAuthority::open(&Path::new(TLS).join("ca.crt"), &Path::new(TLS).join("ca.key"))?;
+        let ca = CertificateAuthority::open(
+            &Path::new(TLS).join("ca.crt"),
+            &Path::new(TLS).join("ca.key"),
+        )?;
         Ok((Self { args, masters }, ca.context("this master has no ca.key")?))
     }
 
     /// Brings masters and nodes to a stage.
     async fn reach(&self, ca: &CertificateAuthority, stage: &str) -> Result<()> {
-        let (files, advice) =
-            (api_json::to_value(ca.files())?, "the rotation has stopped; run this command again to continue");
+        let (files, advice) = (
+            api_json::to_value(ca.files())?,
+            "the rotation has stopped; run this command again to continue",
+        );
         for (name, client) in &self.masters {
             client.create(CA_PATH, &files).await.with_context(|| name.clone()).context(advice)?;
         }
@@ -121,7 +138,10 @@ impl<'a> Rotation<'a> {
                 );
                 Ok(())
             };
-            wait_until(self.args.timeout, runs_with_them).await.with_context(|| name.clone()).context(advice)?;
+            wait_until(self.args.timeout, runs_with_them)
+                .await
+                .with_context(|| name.clone())
+                .context(advice)?;
         }
         self.wait_for_nodes(ca).await.context(advice)?;
         say!("  masters{} {stage}", if self.args.ignore_nodes { "" } else { " and ready nodes" });
@@ -130,9 +150,12 @@ impl<'a> Rotation<'a> {
 
     /// Until each ready node trusts the same CAs, and has a certificate of the one that signs.
     async fn wait_for_nodes(&self, ca: &CertificateAuthority) -> Result<()> {
-        let trusted: Vec<String> = entries(&ca.cert_pem).into_iter().map(|entry| entry.subject).collect();
+        let trusted: Vec<String> =
+            entries(&ca.cert_pem).into_iter().map(|entry| entry.subject).collect();
         let is_first = !ca.has_successor() && !ca.has_predecessor();
-        let has_followed = |it: &NodeCredentials| is_first || (it.trusts == trusted && it.issuer == ca.own.subject);
+        let has_followed = |it: &NodeCredentials| {
+            is_first || (it.trusts == trusted && it.issuer == ca.own.subject)
+        };
         let all_have_followed = async || {
             let mut nodes = self.nodes(true).await?;
             nodes.retain(|(_, credentials)| !credentials.as_ref().is_some_and(has_followed));
@@ -141,17 +164,27 @@ impl<'a> Rotation<'a> {
             }
             tokio::time::sleep(NODES_POLL).await;
             let names: Vec<String> = nodes.into_iter().map(|(name, _)| name).collect();
-            bail!("these nodes have not completed the rotation (--ignore-nodes skips them): {}", names.join(", "))
+            bail!(
+                "these nodes have not completed the rotation (--ignore-nodes skips them): {}",
+                names.join(", ")
+            )
         };
-        if self.args.ignore_nodes { Ok(()) } else { wait_until(self.args.timeout, all_have_followed).await }
+        if self.args.ignore_nodes {
+            Ok(())
+        } else {
+            wait_until(self.args.timeout, all_have_followed).await
+        }
     }
 
     /// The nodes that are ready, or those that are not.
     async fn nodes(&self, ready: bool) -> Result<Vec<(String, Option<NodeCredentials>)>> {
         let list = self.masters.first().context("no master")?.1.get("/api/v1/nodes").await?;
         let all = list["items"].as_array().into_iter().flatten();
-        let chosen = all.filter(|node| Node::of(node).status().conditions().is_true("Ready") == ready);
-        Ok(chosen.map(|node| (Node::of(node).metadata().name().to_owned(), NodeCredentials::of(node))).collect())
+        let chosen =
+            all.filter(|node| Node::of(node).status().conditions().is_true("Ready") == ready);
+        Ok(chosen
+            .map(|node| (Node::of(node).metadata().name().to_owned(), NodeCredentials::of(node)))
+            .collect())
     }
 }
 

@@ -59,7 +59,10 @@ impl ClusterAccess {
     pub fn kubernetes(&self) -> Result<Options> {
         match (&self.ca, &self.identity) {
             (Some(_), Some(_)) => {
-                ensure!(!self.common.servers.is_empty(), "--ca and --identity require --server HOST:PORT");
+                ensure!(
+                    !self.common.servers.is_empty(),
+                    "--ca and --identity require --server HOST:PORT"
+                );
                 return self.with_certificates();
             }
             (None, None) => {}
@@ -67,7 +70,9 @@ impl ClusterAccess {
         }
         match self.find_kubeconfig() {
             Some(list) => self.with_kubeconfig(&list),
-            None if self.common.context.is_some() => bail!("--context requires a kubeconfig: use --kubeconfig"),
+            None if self.common.context.is_some() => {
+                bail!("--context requires a kubeconfig: use --kubeconfig")
+            }
             None => self.with_certificates(),
         }
     }
@@ -117,25 +122,37 @@ impl ClusterAccess {
                 dir.display()
             );
             let layout = Layout::open(&dir)?;
-            masters.extend(layout.shape.current_masters().into_iter().map(|index| layout.api(index).to_string()));
+            masters.extend(
+                layout
+                    .shape
+                    .current_masters()
+                    .into_iter()
+                    .map(|index| layout.api(index).to_string()),
+            );
         }
         let ca = self.ca.clone().unwrap_or_else(|| dir.join("ca.crt"));
         let identity = self.identity.clone().unwrap_or_else(|| dir.join("admin"));
-        let ca_pem = read_file(&ca).context("cannot read the cluster's CA certificate (use --ca or --kubeconfig)")?;
-        let pair =
-            CertifiedKey::read(&identity).context("cannot read an administrator's certificate and key (--identity)")?;
-        Ok(Options { routing: Routing::for_command(), ..Options::new(masters, ca_pem, pair.cert_pem, pair.key_pem) })
+        let ca_pem = read_file(&ca)
+            .context("cannot read the cluster's CA certificate (use --ca or --kubeconfig)")?;
+        let pair = CertifiedKey::read(&identity)
+            .context("cannot read an administrator's certificate and key (--identity)")?;
+        Ok(Options {
+            routing: Routing::for_command(),
+            ..Options::new(masters, ca_pem, pair.cert_pem, pair.key_pem)
+        })
     }
 }
 
 /// The text of a PEM file, or the client certificate of a kubeconfig's current context.
 pub fn client_certificate(path: &Path) -> Result<String> {
-    let text = api_schema::yaml::decode(&std::fs::read(path)?).map_err(anyhow::Error::msg)?.into_owned();
+    let text =
+        api_schema::yaml::decode(&std::fs::read(path)?).map_err(anyhow::Error::msg)?.into_owned();
     if text.contains("-----BEGIN ") {
         return Ok(text);
     }
     let read = || {
-        let config = Kubeconfig::new(path, yaml(text.as_bytes()).map_err(anyhow::Error::msg)?.value);
+        let config =
+            Kubeconfig::new(path, yaml(text.as_bytes()).map_err(anyhow::Error::msg)?.value);
         pem(&KubeContext::find(&config, None)?.user.client_certificate)
     };
     read().context("it is neither a PEM certificate nor a kubeconfig with one")

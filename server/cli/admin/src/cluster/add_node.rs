@@ -14,7 +14,9 @@ use crate::output::Output;
 pub async fn run(access: Options, output: Output, ttl_s: u32) -> Result<()> {
     let (token, client) = (NodeToken::generate(&access.ca_pem)?, Client::new(access)?);
     let report: ClusterReport = api_json::from_value(client.get(cluster::PATH).await?)?;
-    let has_key = |member: &MemberReport| member.report.as_ref().is_none_or(|it| it.has_ca_key != Some(false));
+    let has_key = |member: &MemberReport| {
+        member.report.as_ref().is_none_or(|it| it.has_ca_key != Some(false))
+    };
     ensure!(
         report.members.iter().any(has_key),
         "no master can sign a node's certificate: copy ca.key into the --tls-dir of each and restart them, \

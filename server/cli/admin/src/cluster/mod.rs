@@ -96,26 +96,36 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         let client = args.access.client(Duration::from_secs(args.timeout_s))?;
         let output = args.output;
         match args.command {
-            Command::Status => Box::pin(status::run(&client, &args.access.kubernetes()?, output)).await,
-            Command::Add { name, replica, ttl_s } => add(&client, output, name, replica, ttl_s).await,
-            Command::AddNode { ttl_s } => add_node::run(args.access.kubernetes()?, output, ttl_s).await,
+            Command::Status => {
+                Box::pin(status::run(&client, &args.access.kubernetes()?, output)).await
+            }
+            Command::Add { name, replica, ttl_s } => {
+                add(&client, output, name, replica, ttl_s).await
+            }
+            Command::AddNode { ttl_s } => {
+                add_node::run(args.access.kubernetes()?, output, ttl_s).await
+            }
             Command::Promote { member } => {
-                let note = client.promote(&member).await.with_context(|| format!("promoting {member}"))?;
+                let note =
+                    client.promote(&member).await.with_context(|| format!("promoting {member}"))?;
                 print::changed(output, &member, "votes", &note)
             }
             Command::Demote { member } => {
-                let note = client.demote(&member).await.with_context(|| format!("demoting {member}"))?;
+                let note =
+                    client.demote(&member).await.with_context(|| format!("demoting {member}"))?;
                 print::changed(output, &member, "does not vote any more", &note)
             }
             Command::Remove { member, confirmation } => {
                 confirmation.ask(&format!(
                     "This stops the master {member} and revokes its certificates. Rejoining requires a token."
                 ))?;
-                let note = client.remove(&member).await.with_context(|| format!("removing {member}"))?;
+                let note =
+                    client.remove(&member).await.with_context(|| format!("removing {member}"))?;
                 print::changed(output, &member, "is removed", &note)
             }
             Command::RemoveNode { node, confirmation } => {
-                remove_node::run(&client, args.access.kubernetes()?, output, &node, confirmation).await
+                remove_node::run(&client, args.access.kubernetes()?, output, &node, confirmation)
+                    .await
             }
             Command::Transfer { member } => {
                 let note = client.transfer_leadership(&member).await;
@@ -131,7 +141,13 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     })
 }
 
-async fn add(client: &Client, output: Output, name: Option<String>, replica: bool, ttl_s: u32) -> Result<()> {
+async fn add(
+    client: &Client,
+    output: Output,
+    name: Option<String>,
+    replica: bool,
+    ttl_s: u32,
+) -> Result<()> {
     let request = v1::CreateTokenRequest { ttl_s, replica, name: name.clone().unwrap_or_default() };
     let token = client.create_token(request).await.context("creating a token")?;
     print::token(output, &token, name.as_deref().unwrap_or("<name>"), replica)

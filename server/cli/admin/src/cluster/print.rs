@@ -11,13 +11,27 @@ use crate::outage::{MemberState, Outage};
 use crate::output::Output;
 
 /// Prints the members.
-pub fn status(output: Output, status: &v1::ClusterStatusResponse, differences: &[SettingDifference]) -> Result<()> {
+pub fn status(
+    output: Output,
+    status: &v1::ClusterStatusResponse,
+    differences: &[SettingDifference],
+) -> Result<()> {
     let mut value = status_value(status);
-    value["differingSettings"] = differences.iter().map(|difference| difference.key.as_str()).collect();
+    value["differingSettings"] =
+        differences.iter().map(|difference| difference.key.as_str()).collect();
     if output.value(&value) {
         return Ok(());
     }
-    say!("{:<10}{:<6}{:<10}{:<10}{:<10}{:<22}{}", "NAME", "ID", "ROLE", "LAG", "SILENT", "API", "NOTE");
+    say!(
+        "{:<10}{:<6}{:<10}{:<10}{:<10}{:<22}{}",
+        "NAME",
+        "ID",
+        "ROLE",
+        "LAG",
+        "SILENT",
+        "API",
+        "NOTE"
+    );
     for member in &status.members {
         let lag = status.last_index.saturating_sub(member.matched_index);
         say!(
@@ -79,7 +93,13 @@ pub fn outage(output: Output, outage: &Outage<'_>) {
 /// A line with the ranges of the members' measurements and timeouts; `None` when no member reports them.
 fn timing(status: &v1::ClusterStatusResponse) -> Option<String> {
     let range = |micros: fn(v1::MemberTiming) -> u64| {
-        let all = || status.members.iter().filter_map(|member| member.timing).map(|it| micros(it).div_ceil(1000));
+        let all = || {
+            status
+                .members
+                .iter()
+                .filter_map(|member| member.timing)
+                .map(|it| micros(it).div_ceil(1000))
+        };
         let least = all().min()?;
         let most = all().max()?;
         Some(if least == most { format!("{most} ms") } else { format!("{least} to {most} ms") })
@@ -107,9 +127,16 @@ pub fn changed(output: Output, member: &str, what: &str, note: &str) -> Result<(
 }
 
 /// Prints a join token, and the command that uses it.
-pub fn token(output: Output, token: &v1::CreateTokenResponse, name: &str, replica: bool) -> Result<()> {
-    let joins: Vec<String> = token.masters.iter().map(|master| format!("--join={master}")).collect();
-    let mut command = format!("trireme server --name={name} {} --token={}", joins.join(" "), token.token);
+pub fn token(
+    output: Output,
+    token: &v1::CreateTokenResponse,
+    name: &str,
+    replica: bool,
+) -> Result<()> {
+    let joins: Vec<String> =
+        token.masters.iter().map(|master| format!("--join={master}")).collect();
+    let mut command =
+        format!("trireme server --name={name} {} --token={}", joins.join(" "), token.token);
     if replica {
         command.push_str(" --replica");
     }
@@ -125,10 +152,16 @@ pub fn token(output: Output, token: &v1::CreateTokenResponse, name: &str, replic
     say!("On the new machine, before the token expires:\n");
     if !replica {
         let name = if name.starts_with('<') { String::new() } else { format!(" --name={name}") };
-        say!("  trireme install{name} {} --token={}\n\nOr, without systemd:\n", joins.join(" "), token.token);
+        say!(
+            "  trireme install{name} {} --token={}\n\nOr, without systemd:\n",
+            joins.join(" "),
+            token.token
+        );
     }
     say!("  {command} \\");
-    say!("    --data-dir=<directory> --tls-dir=<directory> --api-listen=<address:port> --peer-listen=<address:port>\n");
+    say!(
+        "    --data-dir=<directory> --tls-dir=<directory> --api-listen=<address:port> --peer-listen=<address:port>\n"
+    );
     if !replica {
         say!("Or in Compose, with an empty data volume:\n");
         say!("  TRIREME_TOKEN={} docker compose up -d {name}\n", token.token);

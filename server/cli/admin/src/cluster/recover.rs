@@ -39,12 +39,15 @@ impl Recover {
     pub async fn run(self, output: Output) -> Result<()> {
         become_owner(&self.data_dir)?;
         let keyring = Keyring::open(&self.tls_dir.join("secrets.key"));
-        let keyring = keyring.context("--tls-dir must name the directory that the survivor was started with");
+        let keyring =
+            keyring.context("--tls-dir must name the directory that the survivor was started with");
         let keyring = Arc::new(keyring?);
         let surveyed = raft_node::inspect(&self.data_dir, keyring.clone()).await;
-        let survivor = surveyed.with_context(|| format!("looking at {}", self.data_dir.display()))?;
+        let survivor =
+            surveyed.with_context(|| format!("looking at {}", self.data_dir.display()))?;
         let alive = alive(&survivor).await;
-        let voters = survivor.others.iter().filter(|m| m.voter).count() + usize::from(survivor.member.voter);
+        let voters =
+            survivor.others.iter().filter(|m| m.voter).count() + usize::from(survivor.member.voter);
         if alive.len() * 2 > voters && !self.force {
             bail!(
                 "{} are running: that is a quorum. If they have their data, start this master again; it joins them by itself. \
@@ -54,10 +57,15 @@ impl Recover {
         }
         if !self.yes {
             explain(&survivor, output);
-            bail!("nothing was changed: add --yes to make a new cluster of {}", survivor.member.name);
+            bail!(
+                "nothing was changed: add --yes to make a new cluster of {}",
+                survivor.member.name
+            );
         }
         let cluster_id = uuid::Uuid::new_v4().to_string();
-        raft_node::recover(&self.data_dir, keyring, &cluster_id).await.context("creating a new cluster")?;
+        raft_node::recover(&self.data_dir, keyring, &cluster_id)
+            .await
+            .context("creating a new cluster")?;
         let name = &survivor.member.name;
         if output.value(&json!({"clusterID": cluster_id, "survivor": value(&survivor)})) {
             return Ok(());
@@ -68,7 +76,9 @@ impl Recover {
             "It refuses the other masters of {}. Keep them stopped, also after a reboot (`systemctl disable --now trireme-server`): they could still serve each other.",
             survivor.cluster_id
         );
-        say!("Once you have checked the data, add each of them again with `trireme cluster add --name NAME`.");
+        say!(
+            "Once you have checked the data, add each of them again with `trireme cluster add --name NAME`."
+        );
         say!(
             "One that starts with --member, as in Compose, needs only an empty data directory and --cluster-id={cluster_id}."
         );
@@ -96,8 +106,13 @@ fn become_owner(data_dir: &Path) -> Result<()> {
 async fn alive(survivor: &Survivor) -> Vec<String> {
     let mut alive = Vec::new();
     for other in survivor.others.iter().filter(|m| m.voter) {
-        let Some(address) = other.peer_address.to_socket_addrs().ok().and_then(|mut all| all.next()) else { continue };
-        let connected = tokio::time::timeout(PROBE_LIMIT, tokio::net::TcpStream::connect(address)).await;
+        let Some(address) =
+            other.peer_address.to_socket_addrs().ok().and_then(|mut all| all.next())
+        else {
+            continue;
+        };
+        let connected =
+            tokio::time::timeout(PROBE_LIMIT, tokio::net::TcpStream::connect(address)).await;
         if matches!(connected, Ok(Ok(_))) {
             alive.push(other.name.clone());
         }
@@ -119,10 +134,19 @@ fn explain(survivor: &Survivor, output: Output) {
         "What may be lost: every write that the others acknowledged after that entry without {}. Their number is unknown.",
         member.name
     );
-    say!("Of its own entries, those after {committed_index} may never have been acknowledged; they are kept.");
-    say!("A survivor with a higher term, or the same term and more entries, has lost less: check the others first.");
-    say!("A backup may have lost less too: `trireme snapshot list LOCATION` shows its last revision and time.");
-    say!("Clients will list again: the revision increases by {}, and earlier watches end.", raft_node::REVISION_BUMP);
+    say!(
+        "Of its own entries, those after {committed_index} may never have been acknowledged; they are kept."
+    );
+    say!(
+        "A survivor with a higher term, or the same term and more entries, has lost less: check the others first."
+    );
+    say!(
+        "A backup may have lost less too: `trireme snapshot list LOCATION` shows its last revision and time."
+    );
+    say!(
+        "Clients will list again: the revision increases by {}, and earlier watches end.",
+        raft_node::REVISION_BUMP
+    );
 }
 
 fn value(survivor: &Survivor) -> api_json::Value {

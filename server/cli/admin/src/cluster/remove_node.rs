@@ -18,15 +18,20 @@ pub async fn run(
     node: &str,
     confirmation: Confirmation,
 ) -> Result<()> {
-    let is_name = !node.is_empty() && node.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
+    let is_name = !node.is_empty()
+        && node.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
     ensure!(is_name && !node.starts_with('.'), "{node:?} is not a valid Node name");
     let client = Client::new(access)?;
     if confirmation.is_interactive() {
         confirmation.ask(&describe_loss(&client, node).await?)?;
     }
     // First, or the agent would register its Node again.
-    let request = v1::RevokeRequest { users: vec![format!("system:node:{node}")], serials: Vec::new() };
-    let note = cluster.revoke(request).await.with_context(|| format!("revoking the certificates of {node}"))?;
+    let request =
+        v1::RevokeRequest { users: vec![format!("system:node:{node}")], serials: Vec::new() };
+    let note = cluster
+        .revoke(request)
+        .await
+        .with_context(|| format!("revoking the certificates of {node}"))?;
     let was_there = match client.delete(&format!("/api/v1/nodes/{node}"), &json!({})).await {
         Ok(_) => true,
         Err(error) if error.code() == 404 => false,
@@ -52,7 +57,8 @@ async fn describe_loss(client: &Client, name: &str) -> Result<String> {
         found => Node::from_json(found?),
     };
     let address = node.status().addresses().iter().next().map_or("no address", |it| it.address());
-    let state = if node.status().conditions().is_true("Ready") { "is ready" } else { "is not ready" };
+    let state =
+        if node.status().conditions().is_true("Ready") { "is ready" } else { "is not ready" };
     let pods = client.get(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{name}")).await?;
     Ok(format!(
         "{name} ({address}) {state}. This locks it out and deletes its pods ({}). Its local volumes stay on its disk.",

@@ -44,7 +44,9 @@ pub async fn run(client: &Client, access: &Options, output: Output) -> Result<()
 
 /// Empty without the masters' reports: the status does not depend on them.
 async fn compare_settings(access: &Options) -> Vec<SettingDifference> {
-    let Ok(Ok(report)) = timeout(COMPARISON_WAIT, fetch_report(access)).await else { return Vec::new() };
+    let Ok(Ok(report)) = timeout(COMPARISON_WAIT, fetch_report(access)).await else {
+        return Vec::new();
+    };
     comparison::differences(&api_json::from_value(report).unwrap_or_default())
 }
 
@@ -56,7 +58,8 @@ fn has_quorum(status: &v1::ClusterStatusResponse) -> bool {
 /// Asks until a report shows that no master leads.
 async fn find_outage(access: &Options) -> ClusterReport {
     loop {
-        let report = fetch_report(access).await.ok().and_then(|report| api_json::from_value(report).ok());
+        let report =
+            fetch_report(access).await.ok().and_then(|report| api_json::from_value(report).ok());
         if let Some(cluster) = report.filter(|cluster| Outage::of(cluster).is_some()) {
             return cluster;
         }

@@ -19,7 +19,9 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 
 pub async fn get(client: &Client, path: &str) -> Result<Value, Error> {
-    timeout(ANSWER_LIMIT, client.get(path)).await.map_err(|_| Error::Broken(format!("no answer to {path}")))?
+    timeout(ANSWER_LIMIT, client.get(path))
+        .await
+        .map_err(|_| Error::Broken(format!("no answer to {path}")))?
 }
 
 /// The cluster report, from any master.
@@ -40,14 +42,23 @@ pub async fn connect(address: &str) -> io::Result<TcpStream> {
 /// How a machine gets credentials again. No way deletes data.
 pub fn rejoin_advice(installation: Option<&Installation>) -> &'static str {
     match installation {
-        Some(it) if it.is_master => "run `trireme install` here, which issues its certificates again",
-        Some(_) => "run `trireme cluster add-node` on a master, and the command that it prints here",
+        Some(it) if it.is_master => {
+            "run `trireme install` here, which issues its certificates again"
+        }
+        Some(_) => {
+            "run `trireme cluster add-node` on a master, and the command that it prints here"
+        }
         None => "get a new kubeconfig from `trireme kubeconfig` on a master",
     }
 }
 
 /// Records why a request has failed.
-pub async fn explain(error: &Error, access: &Options, installation: Option<&Installation>, findings: &mut Findings) {
+pub async fn explain(
+    error: &Error,
+    access: &Options,
+    installation: Option<&Installation>,
+    findings: &mut Findings,
+) {
     if error.code() == 401 {
         let text = "the cluster refuses this machine's certificate: its node was removed, or it is revoked or expired";
         return findings.problem("cluster", text, rejoin_advice(installation));
@@ -55,7 +66,10 @@ pub async fn explain(error: &Error, access: &Options, installation: Option<&Inst
     if error.code() == 403 {
         return findings.problem("cluster", error.to_string(), "use an administrator's kubeconfig");
     }
-    let faults = access.endpoints.iter().map(async |master| Some((master, certificate_fault(master, access).await?)));
+    let faults = access
+        .endpoints
+        .iter()
+        .map(async |master| Some((master, certificate_fault(master, access).await?)));
     let Some((master, fault)) = join_all(faults).await.into_iter().flatten().next() else {
         let advice = "start a majority of the masters, and open port 6443 to them; `journalctl -u trireme-server` has their logs. \
                       If they have other addresses, run `trireme install --join ADDRESS` on each node";
@@ -79,7 +93,10 @@ pub async fn explain(error: &Error, access: &Options, installation: Option<&Inst
 
 /// `None` when the master's certificate is good, or it does not answer.
 async fn certificate_fault(master: &str, access: &Options) -> Option<CertificateError> {
-    let route = access.routing.route(master, trireme_pki::tls::anonymous_client(&access.ca_pem).ok()?).ok()?;
+    let route = access
+        .routing
+        .route(master, trireme_pki::tls::anonymous_client(&access.ca_pem).ok()?)
+        .ok()?;
     let Err(api_http::Error::Tls(error)) = route.connect(ANSWER_LIMIT).await else { return None };
     match error.get_ref()?.downcast_ref()? {
         rustls::Error::InvalidCertificate(fault) => Some(fault.clone()),

@@ -36,8 +36,13 @@ pub fn write(path: &Path, findings: &Findings, reports: &[(&str, Value)]) -> Res
             add(name, &format!("{:#}\n", redacted(parsed.value)))?;
         }
     }
-    let archive =
-        Command::new("tar").arg("-cz").arg("-C").arg(directory.path()).arg(".").output().context("running tar")?;
+    let archive = Command::new("tar")
+        .arg("-cz")
+        .arg("-C")
+        .arg(directory.path())
+        .arg(".")
+        .output()
+        .context("running tar")?;
     ensure!(archive.status.success(), "tar failed: {}", String::from_utf8_lossy(&archive.stderr));
     fs::write(path, archive.stdout).with_context(|| format!("writing {}", path.display()))
 }
@@ -45,9 +50,10 @@ pub fn write(path: &Path, findings: &Findings, reports: &[(&str, Value)]) -> Res
 /// Settings without tokens, and without URLs that have a login or a query. Comments are gone with the parsing.
 fn redacted(settings: Value) -> Value {
     let Value::Object(settings) = settings else { return Value::Null };
-    let is_secret = |key: &str, value: &Value| key == "token" || value.to_string().contains(['@', '?']);
-    let shown = settings
-        .into_iter()
-        .map(|(key, value)| if is_secret(&key, &value) { (key, "redacted".into()) } else { (key, value) });
+    let is_secret =
+        |key: &str, value: &Value| key == "token" || value.to_string().contains(['@', '?']);
+    let shown = settings.into_iter().map(|(key, value)| {
+        if is_secret(&key, &value) { (key, "redacted".into()) } else { (key, value) }
+    });
     Value::Object(shown.collect())
 }

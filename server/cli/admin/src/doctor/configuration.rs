@@ -26,7 +26,9 @@ pub async fn check_registries(client: &Client, findings: &mut Findings) {
         Err(error) => return findings.skip("registries", error.to_string()),
         Ok(secret) => match Registries::of_secret(Secret::of(&secret)) {
             Ok(registries) => registries.warning().map(str::to_owned),
-            Err(error) => Some(format!("nodes ignore it: {}", without_quotations(&format!("{error:#}")))),
+            Err(error) => {
+                Some(format!("nodes ignore it: {}", without_quotations(&format!("{error:#}"))))
+            }
         },
     };
     match fault {
@@ -48,10 +50,12 @@ fn without_quotations(message: &str) -> String {
 }
 
 pub async fn check_manifests(client: &Client, cluster: &ClusterReport, findings: &mut Findings) {
-    let inventories = match get(client, &format!("{SYSTEM}/configmaps?labelSelector=trireme.io/manifests")).await {
-        Ok(list) => list,
-        Err(error) => return findings.skip("manifests", error.to_string()),
-    };
+    let inventories =
+        match get(client, &format!("{SYSTEM}/configmaps?labelSelector=trireme.io/manifests")).await
+        {
+            Ok(list) => list,
+            Err(error) => return findings.skip("manifests", error.to_string()),
+        };
     for inventory in items(&inventories, "items").iter().map(ConfigMap::of) {
         let master = inventory.metadata().name().trim_start_matches("trireme-manifests-");
         if cluster.members.iter().any(|member| member.name == master) {
@@ -76,31 +80,38 @@ pub async fn check_binaries(
     findings: &mut Findings,
 ) {
     let masters = cluster.members.iter().filter(|member| member.report.is_some());
-    let mut answers = join_all(
-        masters.map(async |it| (it.name.as_str(), get_from(&it.api_address, access, trireme_upgrade::PATH).await)),
-    )
+    let mut answers = join_all(masters.map(async |it| {
+        (it.name.as_str(), get_from(&it.api_address, access, trireme_upgrade::PATH).await)
+    }))
     .await;
-    let ready = nodes.iter().map(Node::of).filter(|node| node.status().conditions().is_true("Ready"));
+    let ready =
+        nodes.iter().map(Node::of).filter(|node| node.status().conditions().is_true("Ready"));
     let requests = ready.map(async |node| {
         let name = node.metadata().name();
         (name, get(client, &format!("/api/v1/nodes/{name}/proxy{}", trireme_upgrade::PATH)).await)
     });
-    answers.extend(futures::stream::iter(requests).buffered(REQUESTS_MAX).collect::<Vec<_>>().await);
+    answers
+        .extend(futures::stream::iter(requests).buffered(REQUESTS_MAX).collect::<Vec<_>>().await);
 
     let mut by_architecture: BTreeMap<String, BTreeMap<String, BTreeSet<&str>>> = BTreeMap::new();
     let mut silent = BTreeSet::new();
     for (name, answer) in answers {
         match answer.ok().and_then(|status| api_json::from_value::<MachineStatus>(status).ok()) {
-            Some(status) => {
-                by_architecture.entry(status.architecture).or_default().entry(status.running).or_default().insert(name)
-            }
+            Some(status) => by_architecture
+                .entry(status.architecture)
+                .or_default()
+                .entry(status.running)
+                .or_default()
+                .insert(name),
             None => silent.insert(name),
         };
     }
     let listed = |names: BTreeSet<&str>| Vec::from_iter(names).join(", ");
     for builds in by_architecture.into_values().filter(|builds| builds.len() > 1) {
-        let builds: Vec<_> =
-            builds.into_iter().map(|(digest, names)| format!("{digest:.12} on {}", listed(names))).collect();
+        let builds: Vec<_> = builds
+            .into_iter()
+            .map(|(digest, names)| format!("{digest:.12} on {}", listed(names)))
+            .collect();
         findings.problem(
             "binaries",
             format!("different builds run: {}", builds.join("; ")),

@@ -20,8 +20,17 @@ enum Outcome {
 }
 
 impl Findings {
-    pub fn problem(&mut self, topic: &'static str, text: impl Into<String>, advice: impl Into<String>) {
-        self.0.push(Finding { topic, text: text.into(), outcome: Outcome::Problem { advice: advice.into() } });
+    pub fn problem(
+        &mut self,
+        topic: &'static str,
+        text: impl Into<String>,
+        advice: impl Into<String>,
+    ) {
+        self.0.push(Finding {
+            topic,
+            text: text.into(),
+            outcome: Outcome::Problem { advice: advice.into() },
+        });
     }
 
     /// Records a fact that explains a problem.

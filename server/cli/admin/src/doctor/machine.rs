@@ -23,8 +23,13 @@ pub fn check_address(installation: &Installation, findings: &mut Findings) -> bo
     let address = installation.address;
     let has_address = UdpSocket::bind((address, 0)).is_ok();
     if !has_address {
-        let text = format!("this machine was installed at {address}, and no longer has that address");
-        findings.problem("address", text, "give it that address again, or run `trireme install --address NEW`");
+        let text =
+            format!("this machine was installed at {address}, and no longer has that address");
+        findings.problem(
+            "address",
+            text,
+            "give it that address again, or run `trireme install --address NEW`",
+        );
     }
     has_address
 }
@@ -40,8 +45,14 @@ pub fn check(installation: &Installation, findings: &mut Findings) {
         check_settings("agent", "node.yaml", findings);
         check_space(&installation.root_dir(), findings);
         for (program, package) in installation.missing_programs() {
-            let advice = format!("reinstall the package {package}, or run `trireme install --runtime-dir DIRECTORY`");
-            findings.problem("programs", format!("{program} is missing, so new pods do not start"), advice);
+            let advice = format!(
+                "reinstall the package {package}, or run `trireme install --runtime-dir DIRECTORY`"
+            );
+            findings.problem(
+                "programs",
+                format!("{program} is missing, so new pods do not start"),
+                advice,
+            );
         }
         findings.otherwise("programs", "the node's programs are installed");
     }
@@ -56,16 +67,22 @@ pub fn check(installation: &Installation, findings: &mut Findings) {
                 format!("{time:.1?}, and every write waits for it"),
                 "put the master's data-dir on an SSD",
             ),
-            Err(error) => {
-                findings.problem("disk sync", format!("{error:#}"), "check the free space, and look at `dmesg`")
-            }
+            Err(error) => findings.problem(
+                "disk sync",
+                format!("{error:#}"),
+                "check the free space, and look at `dmesg`",
+            ),
         }
     }
 }
 
 fn check_unit(unit: &str, findings: &mut Findings) {
-    let holds =
-        |question| Command::new("systemctl").args([question, unit]).output().is_ok_and(|it| it.status.success());
+    let holds = |question| {
+        Command::new("systemctl")
+            .args([question, unit])
+            .output()
+            .is_ok_and(|it| it.status.success())
+    };
     if !holds("is-active") {
         let advice = format!("`journalctl -u {unit}` says why; `trireme install` starts it");
         findings.problem("units", format!("{unit} does not run"), advice);
@@ -82,16 +99,25 @@ fn check_unit(unit: &str, findings: &mut Findings) {
 /// Asks the command's own parser. A running unit has not read the file since its start.
 fn check_settings(command: &str, file: &str, findings: &mut Findings) {
     let flag = format!("--config={ETC}/{file}");
-    match Command::new("/proc/self/exe").args(["config", "show", command, &flag]).env_clear().output() {
+    match Command::new("/proc/self/exe")
+        .args(["config", "show", command, &flag])
+        .env_clear()
+        .output()
+    {
         Ok(done) if done.status.success() => {}
         Ok(done) => {
             // The parser quotes values, and findings go into the bundle.
             let said = String::from_utf8_lossy(&done.stderr);
             let is_public = |line: &&str| !line.contains("token") && !line.contains("://");
             let faults: Vec<&str> = said.lines().filter(is_public).map(str::trim).collect();
-            let advice =
-                format!("correct the file before the unit restarts; `trireme config show {command} {flag}` checks it");
-            findings.problem("settings", format!("{file} is invalid: {}", faults.join(" ")), advice);
+            let advice = format!(
+                "correct the file before the unit restarts; `trireme config show {command} {flag}` checks it"
+            );
+            findings.problem(
+                "settings",
+                format!("{file} is invalid: {}", faults.join(" ")),
+                advice,
+            );
         }
         Err(error) => findings.skip("settings", error.to_string()),
     }
@@ -99,7 +125,10 @@ fn check_settings(command: &str, file: &str, findings: &mut Findings) {
 
 fn check_space(directory: &Path, findings: &mut Findings) {
     let shown = directory.display();
-    match rustix::fs::statvfs(directory).ok().and_then(|disk| (disk.f_bavail * 100).checked_div(disk.f_blocks)) {
+    match rustix::fs::statvfs(directory)
+        .ok()
+        .and_then(|disk| (disk.f_bavail * 100).checked_div(disk.f_blocks))
+    {
         Some(FREE_PERCENT_MIN..) => {}
         Some(percent) => findings.problem(
             "disk space",

@@ -18,9 +18,13 @@ pub const SKEW_MAX_MS: i64 = 2000;
 
 /// What follows from the masters' own reports.
 pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
-    let reports: Vec<_> = cluster.members.iter().filter_map(|member| member.report.as_ref()).collect();
+    let reports: Vec<_> =
+        cluster.members.iter().filter_map(|member| member.report.as_ref()).collect();
     for report in &reports {
-        report.other_clusters.iter().for_each(|other| report_other_cluster(&report.name, other, findings));
+        report
+            .other_clusters
+            .iter()
+            .for_each(|other| report_other_cluster(&report.name, other, findings));
     }
     if let Some(outage) = Outage::of(cluster) {
         for member in outage.members {
@@ -29,7 +33,9 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
         return findings.problem("quorum", outage.summary(), outage.next_step());
     }
 
-    for member in cluster.members.iter().filter(|member| !member.report.as_ref().is_some_and(|it| it.ready)) {
+    for member in
+        cluster.members.iter().filter(|member| !member.report.as_ref().is_some_and(|it| it.ready))
+    {
         report_unready(member, findings);
     }
     let voters = cluster.members.iter().filter(|member| member.voter).count();
@@ -42,12 +48,23 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
     };
     findings.otherwise(
         "quorum",
-        format!("{} leads; voters: {voters}, of which {} may fail", leader.name, voters.saturating_sub(1) / 2),
+        format!(
+            "{} leads; voters: {voters}, of which {} may fail",
+            leader.name,
+            voters.saturating_sub(1) / 2
+        ),
     );
 
     if let Some(full) = reports.iter().find(|report| report.is_store_full) {
-        let text = format!("it has reached the memory budget of {}, and refuses writes that grow it", full.name);
-        findings.problem("store", text, "delete objects, or give the masters more memory: docs/operate/full-store.md");
+        let text = format!(
+            "it has reached the memory budget of {}, and refuses writes that grow it",
+            full.name
+        );
+        findings.problem(
+            "store",
+            text,
+            "delete objects, or give the masters more memory: docs/operate/full-store.md",
+        );
     }
     if let Some(why) = &leader.write_refusal {
         findings.problem("store", format!("it refuses writes: {why}"), "read the leader's log");
@@ -63,17 +80,36 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
             );
         }
         if let Some(error) = &report.kms_error {
-            findings.problem("keys", format!("{name}: {error}"), "fix this before that master restarts");
+            findings.problem(
+                "keys",
+                format!("{name}: {error}"),
+                "fix this before that master restarts",
+            );
         } else if report.encryption != leader.encryption {
-            let text = format!("{name} encrypts {:?}, and the leader {:?}", report.encryption, leader.encryption);
-            findings.problem("keys", text, "give all masters the same --encryption-provider-config");
+            let text = format!(
+                "{name} encrypts {:?}, and the leader {:?}",
+                report.encryption, leader.encryption
+            );
+            findings.problem(
+                "keys",
+                text,
+                "give all masters the same --encryption-provider-config",
+            );
         }
         for it in &report.certificates {
-            if (it.not_after - now_s) * 100 < (it.not_after - it.not_before) * CERTIFICATE_PERCENT_MIN {
-                let text = format!("{}.crt of {name} expires in {} days", it.name, (it.not_after - now_s) / 86_400);
+            if (it.not_after - now_s) * 100
+                < (it.not_after - it.not_before) * CERTIFICATE_PERCENT_MIN
+            {
+                let text = format!(
+                    "{}.crt of {name} expires in {} days",
+                    it.name,
+                    (it.not_after - now_s) / 86_400
+                );
                 let advice = match it.name.as_str() {
                     "ca" => "run `trireme certs rotate-ca`",
-                    _ => "a master with ca.key renews its own; else copy ca.key to it from another master",
+                    _ => {
+                        "a master with ca.key renews its own; else copy ca.key to it from another master"
+                    }
                 };
                 findings.problem("certificates", text, advice);
             }
@@ -85,8 +121,10 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
 
 fn check_settings(cluster: &ClusterReport, findings: &mut Findings) {
     for difference in comparison::differences(cluster) {
-        let advice =
-            format!("give all masters the same value; on installed ones: trireme config set {}=VALUE", difference.key);
+        let advice = format!(
+            "give all masters the same value; on installed ones: trireme config set {}=VALUE",
+            difference.key
+        );
         findings.problem("settings", difference.to_string(), advice);
     }
     let compared: Vec<&str> = comparison::comparable(cluster).into_keys().collect();
@@ -110,7 +148,8 @@ fn report_unready(member: &MemberReport, findings: &mut Findings) {
             "start it, and open {peer_address} and {api_address} to the other masters. If it is gone for good: docs/operate/lost-master.md"
         ),
     };
-    let why = member.error.as_deref().unwrap_or("it is not connected with the leader, or is catching up");
+    let why =
+        member.error.as_deref().unwrap_or("it is not connected with the leader, or is catching up");
     findings.problem("quorum", format!("{name} does not serve: {why}"), advice);
 }
 
@@ -130,29 +169,40 @@ fn report_other_cluster(master: &str, other: &OtherCluster, findings: &mut Findi
 
 /// Asks each master from this machine.
 pub async fn check_from_here(cluster: &ClusterReport, access: &Options, findings: &mut Findings) {
-    let answers = join_all(cluster.members.iter().filter(|member| member.report.is_some()).map(async |member| {
-        let before_ms = now_us() / 1000;
-        let answer = get_from(&member.api_address, access, cluster::PATH).await;
-        let report = answer.ok().and_then(|answer| api_json::from_value::<ClusterReport>(answer).ok());
-        let is_apart = report.as_ref().is_some_and(|it| {
-            cluster.asked != 0 && !it.members.is_empty() && it.members.iter().all(|it| it.id != cluster.asked)
-        });
-        // The master has read its clock at some moment of the call.
-        let skew_ms = report.map(|it| it.at_ms - it.at_ms.clamp(before_ms, before_ms.max(now_us() / 1000)));
-        (member, is_apart, skew_ms, connect(&member.peer_address).await.is_ok())
-    }));
+    let answers = join_all(cluster.members.iter().filter(|member| member.report.is_some()).map(
+        async |member| {
+            let before_ms = now_us() / 1000;
+            let answer = get_from(&member.api_address, access, cluster::PATH).await;
+            let report =
+                answer.ok().and_then(|answer| api_json::from_value::<ClusterReport>(answer).ok());
+            let is_apart = report.as_ref().is_some_and(|it| {
+                cluster.asked != 0
+                    && !it.members.is_empty()
+                    && it.members.iter().all(|it| it.id != cluster.asked)
+            });
+            // The master has read its clock at some moment of the call.
+            let skew_ms = report
+                .map(|it| it.at_ms - it.at_ms.clamp(before_ms, before_ms.max(now_us() / 1000)));
+            (member, is_apart, skew_ms, connect(&member.peer_address).await.is_ok())
+        },
+    ));
     for (member, is_apart, skew_ms, peer_is_open) in answers.await {
         if is_apart {
             let name = &member.name;
-            let advice = format!("run `trireme doctor` on {name}, and send no clients to it meanwhile");
+            let advice =
+                format!("run `trireme doctor` on {name}, and send no clients to it meanwhile");
             findings.problem(
                 "quorum",
-                format!("{name} has other members: it may have restarted empty, as a second cluster"),
+                format!(
+                    "{name} has other members: it may have restarted empty, as a second cluster"
+                ),
                 advice,
             );
         }
         for (address, _) in
-            [(&member.api_address, skew_ms.is_some()), (&member.peer_address, peer_is_open)].iter().filter(|it| !it.1)
+            [(&member.api_address, skew_ms.is_some()), (&member.peer_address, peer_is_open)]
+                .iter()
+                .filter(|it| !it.1)
         {
             findings.problem(
                 "ports",
@@ -161,7 +211,11 @@ pub async fn check_from_here(cluster: &ClusterReport, access: &Options, findings
             );
         }
         if let Some(skew_ms) = skew_ms.filter(|skew_ms| skew_ms.abs() > SKEW_MAX_MS) {
-            let text = format!("the clock of {} differs from this machine's by {} s", member.name, skew_ms / 1000);
+            let text = format!(
+                "the clock of {} differs from this machine's by {} s",
+                member.name,
+                skew_ms / 1000
+            );
             findings.problem("clocks", text, "timedatectl set-ntp true, on both");
         }
     }
@@ -189,10 +243,18 @@ mod tests {
             ("ready", json!(false), Some("m1 does not serve")),
             ("isStoreFull", json!(true), Some("the memory budget of m1")),
             ("writeRefusal", json!("disks are full"), Some("it refuses writes: disks are full")),
-            ("otherClusters", json!([{"relation": "successor", "source": "n1"}]), Some("was restored or recovered")),
+            (
+                "otherClusters",
+                json!([{"relation": "successor", "source": "n1"}]),
+                Some("was restored or recovered"),
+            ),
             ("backups", json!(null), Some("none are scheduled")),
             ("backups", json!({"everyS": 100, "lastS": 700}), Some("is overdue")),
-            ("backups", json!({"everyS": 100, "lastS": 950, "failing": "full"}), Some("they fail: full")),
+            (
+                "backups",
+                json!({"everyS": 100, "lastS": 950, "failing": "full"}),
+                Some("they fail: full"),
+            ),
             (
                 "certificates",
                 json!([{"name": "peer", "notBefore": 0, "notAfter": 1050}]),

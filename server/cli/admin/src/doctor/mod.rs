@@ -53,7 +53,11 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     })
 }
 
-async fn check(kubeconfig: &KubeconfigArgs, findings: &mut Findings, reports: &mut Vec<(&'static str, Value)>) {
+async fn check(
+    kubeconfig: &KubeconfigArgs,
+    findings: &mut Findings,
+    reports: &mut Vec<(&'static str, Value)>,
+) {
     let installation = match Installation::read() {
         Ok(Some(_)) if !rustix::process::geteuid().is_root() => Err("run this as root".to_owned()),
         Ok(found) => found.ok_or_else(|| "`trireme install` has installed nothing here".to_owned()),
@@ -66,10 +70,18 @@ async fn check(kubeconfig: &KubeconfigArgs, findings: &mut Findings, reports: &m
         }
         machine::check(installation, findings);
     }
-    let access = match kubeconfig.options().or_else(|error| installation.map_or(Err(error), Installation::node_access))
+    let access = match kubeconfig
+        .options()
+        .or_else(|error| installation.map_or(Err(error), Installation::node_access))
     {
         Ok(access) => access,
-        Err(error) => return findings.problem("cluster", format!("{error:#}"), access::rejoin_advice(installation)),
+        Err(error) => {
+            return findings.problem(
+                "cluster",
+                format!("{error:#}"),
+                access::rejoin_advice(installation),
+            );
+        }
     };
     if let Err(error) = check_cluster(&access, installation, findings, reports).await {
         access::explain(&error, &access, installation, findings).await;
@@ -88,10 +100,12 @@ async fn check_cluster(
     let own_node = installation.filter(|it| it.is_node);
     let cluster = access::get_report(access).await.and_then(|answer| {
         reports.push(("masters.json", answer.clone()));
-        api_json::from_value::<ClusterReport>(answer).map_err(|error| Error::Malformed(error.to_string()))
+        api_json::from_value::<ClusterReport>(answer)
+            .map_err(|error| Error::Malformed(error.to_string()))
     });
     if let Some(own) = own_master {
-        let member = cluster.iter().flat_map(|it| &it.members).find(|member| member.name == own.name);
+        let member =
+            cluster.iter().flat_map(|it| &it.members).find(|member| member.name == own.name);
         own_master::check_files(member.and_then(|it| it.report.as_ref()), findings);
         own_master::check_diverged(own, findings);
     }
@@ -107,7 +121,12 @@ async fn check_cluster(
         Ok(cluster) => {
             masters::check_from_here(cluster, access, findings).await;
             masters::check(cluster, now_us() / 1_000_000, findings);
-            backups::check(cluster, own_master.map(|it| it.name.as_str()), now_us() / 1_000_000, findings);
+            backups::check(
+                cluster,
+                own_master.map(|it| it.name.as_str()),
+                now_us() / 1_000_000,
+                findings,
+            );
         }
         Err(error) if error.code() == 403 => findings.skip("masters", "run this on a master too"),
         Err(error) => return Err(error.clone()),
@@ -122,20 +141,31 @@ async fn check_cluster(
     };
     let all = items(&list, "items");
     // A node may not list them.
-    let leases =
-        get(&client, "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases").await.unwrap_or_default();
+    let leases = get(&client, "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases")
+        .await
+        .unwrap_or_default();
     if let Some(own) = own_node {
         nodes::check_own(own, all, findings);
     }
-    nodes::check(all, items(&leases, "items"), now_us(), own_node.map(|it| it.name.as_str()), findings);
+    nodes::check(
+        all,
+        items(&leases, "items"),
+        now_us(),
+        own_node.map(|it| it.name.as_str()),
+        findings,
+    );
     if let Ok(cluster) = &cluster {
         configuration::check_binaries(&client, access, cluster, all, findings).await;
         configuration::check_manifests(&client, cluster, findings).await;
     }
     configuration::check_registries(&client, findings).await;
     if let Some(own) = own_node {
-        let dns = get(&client, "/api/v1/namespaces/kube-system/services/kube-dns").await.unwrap_or_default();
-        let api = get(&client, "/api/v1/namespaces/default/services/kubernetes").await.unwrap_or_default();
+        let dns = get(&client, "/api/v1/namespaces/kube-system/services/kube-dns")
+            .await
+            .unwrap_or_default();
+        let api = get(&client, "/api/v1/namespaces/default/services/kubernetes")
+            .await
+            .unwrap_or_default();
         network::check(&own.name, all, &[dns, api], findings);
     }
     reports.push(("nodes.json", list));

@@ -39,14 +39,19 @@ pub fn check(own: &str, nodes: &[Value], [dns, api]: &[Value; 2], findings: &mut
     };
     let pod = match TestPod::attach() {
         Ok(pod) => pod,
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => {
+        Err(error)
+            if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) =>
+        {
             match resolve(dns) {
                 Ok(()) => findings.otherwise("DNS", format!("{dns} answers this machine")),
-                Err(error) => {
-                    findings.problem("DNS", format!("{dns}: {error}"), "`journalctl -u trireme-node` says why")
-                }
+                Err(error) => findings.problem(
+                    "DNS",
+                    format!("{dns}: {error}"),
+                    "`journalctl -u trireme-node` says why",
+                ),
             }
-            return findings.skip("pod network", "another plugin provides it, or the node is not running");
+            return findings
+                .skip("pod network", "another plugin provides it, or the node is not running");
         }
         Err(error) => {
             return findings.problem(
@@ -58,18 +63,27 @@ pub fn check(own: &str, nodes: &[Value], [dns, api]: &[Value; 2], findings: &mut
     };
     match pod.enter(|| resolve(dns)) {
         Ok(()) => findings.otherwise("DNS", format!("{dns} answers a pod")),
-        Err(error) if resolve(dns).is_ok() => {
-            findings.problem("DNS", format!("pods' queries do not reach {dns}: {error}"), OPEN_INPUT)
-        }
-        Err(error) => findings.problem("DNS", format!("{dns}: {error}"), "`journalctl -u trireme-node` says why"),
+        Err(error) if resolve(dns).is_ok() => findings.problem(
+            "DNS",
+            format!("pods' queries do not reach {dns}: {error}"),
+            OPEN_INPUT,
+        ),
+        Err(error) => findings.problem(
+            "DNS",
+            format!("{dns}: {error}"),
+            "`journalctl -u trireme-node` says why",
+        ),
     }
     let neighbour = match TestPod::attach() {
         Ok(neighbour) => neighbour,
-        Err(error) => return findings.skip("pod network", format!("a second pod gets no network: {error}")),
+        Err(error) => {
+            return findings.skip("pod network", format!("a second pod gets no network: {error}"));
+        }
     };
     let listener = neighbour.enter(|| TcpListener::bind((neighbour.address, 0)));
-    let forwarded =
-        listener.and_then(|it| pod.enter(|| TcpStream::connect_timeout(&it.local_addr()?, ANSWER_LIMIT * ATTEMPTS)));
+    let forwarded = listener.and_then(|it| {
+        pod.enter(|| TcpStream::connect_timeout(&it.local_addr()?, ANSWER_LIMIT * ATTEMPTS))
+    });
     if let Err(error) = forwarded {
         return findings.problem(
             "pod network",
@@ -98,7 +112,8 @@ fn check_other_nodes(own: &str, nodes: &[Value], findings: &mut Findings) -> io:
         .iter()
         .map(Node::of)
         .filter(|it| it.metadata().name() != own && it.status().conditions().is_true("Ready"));
-    let subnets = others.filter_map(|it| Some((it.metadata().name(), it.spec().pod_cidr().parse::<IpNet>().ok()?)));
+    let subnets = others
+        .filter_map(|it| Some((it.metadata().name(), it.spec().pod_cidr().parse::<IpNet>().ok()?)));
     let probes: Vec<_> = std::thread::scope(|scope| {
         let probe = |(name, subnet): (_, IpNet)| {
             let gateway = nth(subnet.trunc(), 1);
@@ -111,7 +126,8 @@ fn check_other_nodes(own: &str, nodes: &[Value], findings: &mut Findings) -> io:
         match outcome {
             Ok(Ok(())) => {}
             Ok(Err(_)) => {
-                let advice = "give all machines' links the same MTU, or set a lower pod-mtu on all nodes";
+                let advice =
+                    "give all machines' links the same MTU, or set a lower pod-mtu on all nodes";
                 findings.problem(
                     "pod network",
                     format!("small packets reach the pods of {name}, and full ones do not"),
@@ -120,12 +136,18 @@ fn check_other_nodes(own: &str, nodes: &[Value], findings: &mut Findings) -> io:
             }
             Err(error) => {
                 let advice = "open UDP 8472 between the nodes, and let them answer pings";
-                findings.problem("pod network", format!("the pods of {name} are out of reach: {error}"), advice);
+                findings.problem(
+                    "pod network",
+                    format!("the pods of {name} are out of reach: {error}"),
+                    advice,
+                );
             }
         }
     }
-    findings
-        .otherwise("pod network", format!("pods reach each other; full packets reach other nodes: {}", probes.len()));
+    findings.otherwise(
+        "pod network",
+        format!("pods reach each other; full packets reach other nodes: {}", probes.len()),
+    );
     Ok(())
 }
 

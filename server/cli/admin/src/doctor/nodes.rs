@@ -22,22 +22,37 @@ const PRESSURES: [(&str, &str); 4] = [
 /// A node that has not renewed its lease for so long is not ready, unless its clock is behind or nothing can be written.
 const LEASE_AGE_MAX_US: i64 = 60_000_000;
 
-pub fn check(nodes: &[Value], leases: &[Value], now_us: i64, own: Option<&str>, findings: &mut Findings) {
+pub fn check(
+    nodes: &[Value],
+    leases: &[Value],
+    now_us: i64,
+    own: Option<&str>,
+    findings: &mut Findings,
+) {
     for node in nodes.iter().map(Node::of) {
         let (name, conditions) = (node.metadata().name(), node.status().conditions());
         if !conditions.is_true("Ready") {
             let why = conditions.condition("Ready").map_or("", |it| it.message());
-            findings.problem("nodes", format!("{name} is not ready: {why}"), "run `trireme doctor` on it");
+            findings.problem(
+                "nodes",
+                format!("{name} is not ready: {why}"),
+                "run `trireme doctor` on it",
+            );
             continue;
         }
-        for (condition, advice) in PRESSURES.into_iter().filter(|(condition, _)| conditions.is_true(condition)) {
+        for (condition, advice) in
+            PRESSURES.into_iter().filter(|(condition, _)| conditions.is_true(condition))
+        {
             findings.problem("nodes", format!("{name} has {condition}"), advice);
         }
         let lease = leases.iter().map(Lease::of).find(|lease| lease.metadata().name() == name);
-        let age_us = lease.and_then(|lease| lease.spec().renew_time().us()).map(|renewed_us| now_us - renewed_us);
+        let age_us = lease
+            .and_then(|lease| lease.spec().renew_time().us())
+            .map(|renewed_us| now_us - renewed_us);
         match age_us {
             Some(age_us @ LEASE_AGE_MAX_US..) => {
-                let mut advice = "check that the masters can write: their disks and their quorum".to_owned();
+                let mut advice =
+                    "check that the masters can write: their disks and their quorum".to_owned();
                 if own != Some(name) {
                     advice += ". If they can, run `timedatectl set-ntp true` here and there";
                 }
@@ -48,8 +63,10 @@ pub fn check(nodes: &[Value], leases: &[Value], now_us: i64, own: Option<&str>, 
                 );
             }
             Some(age_us) if age_us < -SKEW_MAX_MS * 1000 => {
-                let text =
-                    format!("the clock of {name} differs from this machine's by about {} s", -age_us / 1_000_000);
+                let text = format!(
+                    "the clock of {name} differs from this machine's by about {} s",
+                    -age_us / 1_000_000
+                );
                 findings.problem("nodes", text, "timedatectl set-ntp true, on both");
             }
             _ => {}
@@ -74,14 +91,16 @@ pub fn check_own(installation: &Installation, nodes: &[Value], findings: &mut Fi
     let addresses = node.status().addresses().iter().filter(|it| it.type_() == "InternalIP");
     let addresses: Vec<&str> = addresses.map(|it| it.address()).collect();
     // Cloned machines have the same id, and a cloud provider chooses the addresses.
-    let is_local = |address: &&str| address.parse().is_ok_and(|ip: IpAddr| UdpSocket::bind((ip, 0)).is_ok());
+    let is_local =
+        |address: &&str| address.parse().is_ok_and(|ip: IpAddr| UdpSocket::bind((ip, 0)).is_ok());
     let is_elsewhere = node.spec().provider_id().is_empty() && !addresses.iter().any(is_local);
     let machine_id = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
     if is_elsewhere || node.status().node_info().machine_id() != machine_id.trim() {
-        let text =
-            format!("another machine, at {}, uses the name {name} too: its pods run twice", addresses.join(", "));
-        let advice =
-            "switch off the machine that joined later, restart trireme-node on the first, and do not remove the Node";
+        let text = format!(
+            "another machine, at {}, uses the name {name} too: its pods run twice",
+            addresses.join(", ")
+        );
+        let advice = "switch off the machine that joined later, restart trireme-node on the first, and do not remove the Node";
         findings.problem("nodes", text, advice);
     }
 }

@@ -11,21 +11,32 @@ use super::findings::Findings;
 
 /// `report` is `None` when the master does not answer.
 pub fn check_files(report: Option<&MasterReport>, findings: &mut Findings) {
-    let advice = "before the master restarts, put the file back from another master or from your copy";
+    let advice =
+        "before the master restarts, put the file back from another master or from your copy";
     match Keyring::open(&Path::new(TLS).join("secrets.key")) {
-        Err(error) => findings.problem("keys", format!("secrets.key cannot be read: {error:#}"), advice),
+        Err(error) => {
+            findings.problem("keys", format!("secrets.key cannot be read: {error:#}"), advice)
+        }
         Ok(keys) if report.is_some_and(|it| it.keyring != keys.fingerprint()) => {
-            let advice = format!("if you are rotating keys, restart the master. Otherwise, {advice}");
-            findings.problem("keys", "secrets.key differs from the keys that the master runs with", advice);
+            let advice =
+                format!("if you are rotating keys, restart the master. Otherwise, {advice}");
+            findings.problem(
+                "keys",
+                "secrets.key differs from the keys that the master runs with",
+                advice,
+            );
         }
         Ok(_) => {}
     }
-    let Some(backups) = report.and_then(|it| it.backups.as_ref()).filter(|it| it.place.starts_with('/')) else {
+    let Some(backups) =
+        report.and_then(|it| it.backups.as_ref()).filter(|it| it.place.starts_with('/'))
+    else {
         return;
     };
     let place = Path::new(&backups.place);
     // Only the writer knows the content.
-    if report.is_some_and(MasterReport::writes_backups) && !place.join(&backups.last_name).exists() {
+    if report.is_some_and(MasterReport::writes_backups) && !place.join(&backups.last_name).exists()
+    {
         let text = format!("{} is gone, or has lost the last backup", backups.place);
         let advice = "mount the directory again, or create it for the user trireme; then restart trireme-server, which takes a backup";
         findings.problem("backups", text, advice);
@@ -35,12 +46,17 @@ pub fn check_files(report: Option<&MasterReport>, findings: &mut Findings) {
 /// Names the copies that were set aside because they differed from the other masters' data.
 pub fn check_diverged(installation: &Installation, findings: &mut Findings) {
     let entries = std::fs::read_dir(installation.data_dir()).into_iter().flatten().flatten();
-    for copy in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("diverged-")) {
+    for copy in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("diverged-"))
+    {
         let text = format!(
             "{} differed from the other masters, and may have writes that the cluster lacks",
             copy.path().display()
         );
-        findings.problem("data", text, "check that nothing is missing; then move it elsewhere, or delete it");
+        findings.problem(
+            "data",
+            text,
+            "check that nothing is missing; then move it elsewhere, or delete it",
+        );
     }
 }
 
@@ -48,7 +64,11 @@ pub fn check_diverged(installation: &Installation, findings: &mut Findings) {
 pub fn check_data(installation: &Installation, findings: &mut Findings) {
     let data_dir = installation.data_dir();
     if Identity::read(&data_dir).is_ok_and(|identity| identity.is_none_or(|it| it.member == 0)) {
-        let text = format!("{} has lost its data: {} holds no member", installation.name, data_dir.display());
+        let text = format!(
+            "{} has lost its data: {} holds no member",
+            installation.name,
+            data_dir.display()
+        );
         let advice = "stop it and mount its disk, or start the other masters. If neither exists, restore a backup: docs/operate/lost-data-directory.md";
         findings.problem("data", text, advice);
     }

@@ -66,9 +66,11 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         let directory = std::path::absolute(&args.directory)?;
         ensure!(!directory.exists(), "{} exists: choose a new directory", directory.display());
         let keyring = Arc::new(Keyring::open(&args.tls_dir.join("secrets.key"))?);
-        let encryption = args.encryption_provider_config.as_deref().map(Encryption::add_to).transpose()?;
+        let encryption =
+            args.encryption_provider_config.as_deref().map(Encryption::add_to).transpose()?;
         let parent = directory.parent().unwrap_or(&directory);
-        let partial = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir_in(parent);
+        let partial =
+            tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir_in(parent);
         let partial = partial.with_context(|| format!("writing in {}", parent.display()))?;
         pki::write(&args.tls_dir, &keyring, &partial.path().join("pki"))?;
         if let Some(encryption) = &encryption {
@@ -78,23 +80,34 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             contents.bump_revisions(RevisionBump::default())?;
             let converted = storage::convert(&contents, keyring.clone(), encryption.as_ref())?;
             write_snapshot(&converted.snapshot, &partial.path().join("etcd.snapshot"))?;
-            fs::rename(partial.path(), &directory).with_context(|| format!("writing {}", directory.display()))?;
+            fs::rename(partial.path(), &directory)
+                .with_context(|| format!("writing {}", directory.display()))?;
             File::open(parent)?.sync_all()?;
-            let (objects, revision) = (converted.snapshot.count(b""), converted.snapshot.revision());
+            let (objects, revision) =
+                (converted.snapshot.count(b""), converted.snapshot.revision());
             say!("exported {objects} objects to {}, at revision {revision}", directory.display());
-            converted.warnings.iter().for_each(|(warning, count)| say!("warning: {warning}: {count}"));
+            converted
+                .warnings
+                .iter()
+                .for_each(|(warning, count)| say!("warning: {warning}: {count}"));
             if !contents.revocations.is_empty() {
-                say!("warning: kube-apiserver has no revocation, so these revoked certificates become valid again:");
+                say!(
+                    "warning: kube-apiserver has no revocation, so these revoked certificates become valid again:"
+                );
                 for revocation in &contents.revocations {
                     say!("         {} {:?}", revocation.kind.as_str(), revocation.name);
                 }
                 say!("         to keep them out, rotate the CA before the last export");
             }
             if encryption.is_none() {
-                say!("warning: Secrets are in plain text; --encryption-provider-config encrypts them");
+                say!(
+                    "warning: Secrets are in plain text; --encryption-provider-config encrypts them"
+                );
             }
             if !args.tls_dir.join(TOKEN_KEY).exists() {
-                say!("warning: kube-apiserver accepts only the tokens of masters with --kubernetes-key-ids=true");
+                say!(
+                    "warning: kube-apiserver accepts only the tokens of masters with --kubernetes-key-ids=true"
+                );
                 say!(
                     "         set it on all masters an hour before the last export, so that nodes renew those of pods"
                 );
@@ -103,11 +116,15 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         };
         match &args.backup {
             Some(path) => {
-                let read = || anyhow::Ok(Reader::new(BufReader::new(File::open(path)?))?.contents()?);
+                let read =
+                    || anyhow::Ok(Reader::new(BufReader::new(File::open(path)?))?.contents()?);
                 finish(read().with_context(|| path.display().to_string())?)
             }
             None if args.stop => {
-                move_out(async |master| finish(download(as_administrator(vec![master], &args.tls_dir)?).await?)).await
+                move_out(async |master| {
+                    finish(download(as_administrator(vec![master], &args.tls_dir)?).await?)
+                })
+                .await
             }
             None => finish(download(find_cluster(&args.cluster, &args.tls_dir)?).await?),
         }
@@ -117,11 +134,18 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
 /// The master's own administrator certificate takes precedence over `KUBECONFIG`, because the exported keys are that master's.
 fn find_cluster(cluster: &KubeconfigArgs, tls_dir: &Path) -> Result<Options> {
     if !cluster.selects_kubeconfig() && tls_dir.join("admin.crt").exists() {
-        let masters = if cluster.servers.is_empty() { vec![LOCAL_MASTER.to_owned()] } else { cluster.servers.clone() };
+        let masters = if cluster.servers.is_empty() {
+            vec![LOCAL_MASTER.to_owned()]
+        } else {
+            cluster.servers.clone()
+        };
         return as_administrator(masters, tls_dir);
     }
     let found = cluster.options()?;
-    ensure!(found.token.is_none(), "the kubeconfig must have an administrator's client certificate");
+    ensure!(
+        found.token.is_none(),
+        "the kubeconfig must have an administrator's client certificate"
+    );
     ensure!(
         share_a_ca(&found.ca_pem, &trireme_pki::read_file(&tls_dir.join("ca.crt"))?),
         "the kubeconfig and the keys in {} belong to different clusters: check --context and --tls-dir",
@@ -131,15 +155,20 @@ fn find_cluster(cluster: &KubeconfigArgs, tls_dir: &Path) -> Result<Options> {
 }
 
 fn as_administrator(masters: Vec<String>, tls_dir: &Path) -> Result<Options> {
-    let admin = CertifiedKey::read(&tls_dir.join("admin")).context("without an administrator's key, give --backup")?;
+    let admin = CertifiedKey::read(&tls_dir.join("admin"))
+        .context("without an administrator's key, give --backup")?;
     let ca_pem = trireme_pki::read_file(&tls_dir.join("ca.crt"))?;
     Ok(Options::new(masters, ca_pem, admin.cert_pem, admin.key_pem))
 }
 
 async fn download(options: Options) -> Result<Contents> {
     let client = trireme_cluster_flags::grpc_client(options, CALL_LIMIT)?;
-    let request = v1::BackupRequest { format: v1::backup_request::Format::Trireme.into(), ..Default::default() };
-    let (mut backup, mut bytes) = (client.backup(request).await.context("taking a backup")?, Vec::new());
+    let request = v1::BackupRequest {
+        format: v1::backup_request::Format::Trireme.into(),
+        ..Default::default()
+    };
+    let (mut backup, mut bytes) =
+        (client.backup(request).await.context("taking a backup")?, Vec::new());
     while let Some(chunk) = backup.next().await.context("taking a backup")? {
         bytes.extend_from_slice(&chunk);
     }

@@ -33,16 +33,22 @@ pub struct Converted {
 }
 
 /// Allocations of node ports are left out: kube-apiserver rebuilds its own from the Services.
-pub fn convert(contents: &Contents, keyring: Arc<dyn Keyring>, encryption: Option<&Encryption>) -> Result<Converted> {
+pub fn convert(
+    contents: &Contents,
+    keyring: Arc<dyn Keyring>,
+    encryption: Option<&Encryption>,
+) -> Result<Converted> {
     let definitions = CUSTOM_RESOURCE_DEFINITION.key_prefix();
     let keys = contents.versions.iter().map(|(_, record)| &record.key);
-    let defined: BTreeSet<&[u8]> = keys.filter_map(|key| key.strip_prefix(definitions.as_bytes())).collect();
+    let defined: BTreeSet<&[u8]> =
+        keys.filter_map(|key| key.strip_prefix(definitions.as_bytes())).collect();
     let (mut state, mut warnings) = (State::new(keyring.clone()), BTreeMap::new());
     let mut warn = |warning| *warnings.entry(warning).or_default() += 1;
     state.load_lease(EVENT_LEASE, Lease { ttl_s: EVENT_TTL_S, grant: 1 });
     for (at, record) in &contents.versions {
         let own_key = String::from_utf8_lossy(&record.key);
-        let ["", "registry", group, plural, name] = own_key.splitn(5, '/').collect::<Vec<_>>()[..] else {
+        let ["", "registry", group, plural, name] = own_key.splitn(5, '/').collect::<Vec<_>>()[..]
+        else {
             warn("keys that are not Kubernetes objects, and are left out");
             continue;
         };
@@ -54,7 +60,8 @@ pub fn convert(contents: &Contents, keyring: Arc<dyn Keyring>, encryption: Optio
         let entry = entry.with_context(|| format!("secrets.key cannot decrypt {own_key}"))?;
         let (mut key, mut value) = (own_key.to_string(), entry.proposed());
         if let Some(kind) = kind.filter(|kind| !STORED_AS_CUSTOM.contains(&kind.group)) {
-            let object: Value = api_json::from_slice(&value).with_context(|| own_key.to_string())?;
+            let object: Value =
+                api_json::from_slice(&value).with_context(|| own_key.to_string())?;
             warning(kind, &object).into_iter().for_each(&mut warn);
             key = format!("/registry/{}/{name}", directory(kind));
             value = api_schema::protobuf::encode(&object).unwrap_or(value);
@@ -98,10 +105,15 @@ fn directory(kind: &Kind) -> &'static str {
 }
 
 fn warning(kind: &Kind, object: &Value) -> Option<&'static str> {
-    if kind.is(&NODE) && Node::of(object).status().node_info().kubelet_version().contains("trireme") {
+    if kind.is(&NODE) && Node::of(object).status().node_info().kubelet_version().contains("trireme")
+    {
         return Some("nodes that run Trireme's agent, and need a kubelet");
     }
-    let provisioner = || PersistentVolume::of(object).metadata().annotations().get("pv.kubernetes.io/provisioned-by");
+    let provisioner = || {
+        PersistentVolume::of(object).metadata().annotations().get("pv.kubernetes.io/provisioned-by")
+    };
     let is_local = kind.is(&PERSISTENT_VOLUME) && provisioner() == Some("trireme.io/local-path");
-    is_local.then_some("volumes of trireme.io/local-path, which keep their data and lose their provisioner")
+    is_local.then_some(
+        "volumes of trireme.io/local-path, which keep their data and lose their provisioner",
+    )
 }

@@ -11,8 +11,9 @@ pub(super) fn remove(tls: &mut Files) {
 
 /// Whether the CA in the first files has replaced that in the second.
 pub(super) fn supersedes(one: &Files, other: &Files) -> bool {
-    let parse =
-        |tls: &Files| CertificateAuthority::from_pem(tls.get("ca.crt")?.clone(), tls.get("ca.key")?.clone()).ok();
+    let parse = |tls: &Files| {
+        CertificateAuthority::from_pem(tls.get("ca.crt")?.clone(), tls.get("ca.key")?.clone()).ok()
+    };
     let (Some(one), Some(other)) = (parse(one), parse(other)) else { return false };
     if one.own.is_in(&other.own.pem) {
         return other.trusts_predecessor() && !one.trusts_predecessor();
@@ -21,7 +22,8 @@ pub(super) fn supersedes(one: &Files, other: &Files) -> bool {
         later.predecessors().iter().any(|it| it.is_in(&earlier.own.pem))
     };
     // Only its date relates the CA of `--new-ca` to the one before it.
-    let created_us = |ca: &CertificateAuthority| certificates::parse(&ca.own.pem).ok().map(|it| it.issued_us);
+    let created_us =
+        |ca: &CertificateAuthority| certificates::parse(&ca.own.pem).ok().map(|it| it.issued_us);
     follows(&one, &other) || (!follows(&other, &one) && created_us(&one) > created_us(&other))
 }
 
@@ -34,12 +36,20 @@ mod tests {
         let first = CertificateAuthority::generate().unwrap();
         let rotated = first.with_successor().unwrap().promoted().unwrap();
         let retired = rotated.alone().unwrap();
-        let stages = [first, rotated, retired, CertificateAuthority::generate().unwrap()].map(|ca| {
-            Files::from([("ca.key".to_owned(), ca.key_pem().to_owned()), ("ca.crt".to_owned(), ca.cert_pem)])
-        });
+        let stages =
+            [first, rotated, retired, CertificateAuthority::generate().unwrap()].map(|ca| {
+                Files::from([
+                    ("ca.key".to_owned(), ca.key_pem().to_owned()),
+                    ("ca.crt".to_owned(), ca.cert_pem),
+                ])
+            });
         for (index, one) in stages.iter().enumerate() {
             for (other_index, other) in stages.iter().enumerate() {
-                assert_eq!(supersedes(one, other), index > other_index, "{index} against {other_index}");
+                assert_eq!(
+                    supersedes(one, other),
+                    index > other_index,
+                    "{index} against {other_index}"
+                );
             }
         }
     }

@@ -34,8 +34,8 @@ pub(super) async fn run(args: &Args, output: Output) -> Result<()> {
     let file = args.file.clone();
     let summary = blocking(move || {
         let partial = PathBuf::from(format!("{}.partial", file.display()));
-        let written =
-            write(&partial, ChunkReader::new(chunks)).and_then(|()| file::read(&partial, Keep::Metadata, None));
+        let written = write(&partial, ChunkReader::new(chunks))
+            .and_then(|()| file::read(&partial, Keep::Metadata, None));
         let written = written.and_then(|backup| {
             fs::rename(&partial, &file).with_context(|| format!("writing {}", file.display()))?;
             Ok(backup.summary)
@@ -61,7 +61,8 @@ pub(super) async fn run(args: &Args, output: Output) -> Result<()> {
 }
 
 fn write(path: &Path, mut from: ChunkReader) -> Result<()> {
-    let mut file = PacedFile::new(File::create(path).with_context(|| format!("writing {}", path.display()))?);
+    let mut file =
+        PacedFile::new(File::create(path).with_context(|| format!("writing {}", path.display()))?);
     io::copy(&mut from, &mut file).with_context(|| format!("writing {}", path.display()))?;
     file.finish()?;
     Ok(())

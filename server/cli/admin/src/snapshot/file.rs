@@ -77,12 +77,19 @@ pub(super) fn of_file(path: &Path, summary: &BackupSummary) -> Result<Value> {
 }
 
 /// Runs a function on a blocking thread.
-pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
     tokio::task::spawn_blocking(work).await.context("the operation was interrupted")?
 }
 
 /// Reads and checks a backup: a file, or an object in a store. Its history is kept only with a `scratch_dir`.
-pub(super) async fn open(name: &str, s3: &S3Args, keep: Keep, scratch_dir: Option<PathBuf>) -> Result<CheckedBackup> {
+pub(super) async fn open(
+    name: &str,
+    s3: &S3Args,
+    keep: Keep,
+    scratch_dir: Option<PathBuf>,
+) -> Result<CheckedBackup> {
     if !location::is_remote(name) {
         let path = PathBuf::from(name);
         return blocking(move || read(&path, keep, scratch_dir)).await;
@@ -90,23 +97,27 @@ pub(super) async fn open(name: &str, s3: &S3Args, keep: Keep, scratch_dir: Optio
     let (location, object) = location::object(name).map_err(anyhow::Error::msg)?;
     let chunks = BackupTarget::open(&location, s3)?.get(&object).await?;
     // Masters store none in etcd's format.
-    blocking(move || trireme(BufReader::with_capacity(1 << 20, ChunkReader::new(chunks)), keep, scratch_dir))
-        .await
-        .with_context(|| name.to_owned())
+    blocking(move || {
+        trireme(BufReader::with_capacity(1 << 20, ChunkReader::new(chunks)), keep, scratch_dir)
+    })
+    .await
+    .with_context(|| name.to_owned())
 }
 
 /// Reads and checks a backup file.
 pub(super) fn read(path: &Path, keep: Keep, scratch_dir: Option<PathBuf>) -> Result<CheckedBackup> {
     let name = || format!("{}", path.display());
-    let mut file = File::open(path)
-        .with_context(|| format!("opening {} (`trireme snapshot list` shows the available backups)", path.display()))?;
+    let mut file = File::open(path).with_context(|| {
+        format!("opening {} (`trireme snapshot list` shows the available backups)", path.display())
+    })?;
     let bytes = file.metadata().with_context(name)?.len();
     let mut first = Vec::new();
     (&mut file).take(4096).read_to_end(&mut first).with_context(name)?;
     file.seek(SeekFrom::Start(0)).with_context(name)?;
     if etcd::is_snapshot(&first) {
         let mut counts = BackupSummary::default();
-        let contents = etcd::scan(&file, bytes, keep, |record| counts.add(record)).with_context(name)?;
+        let contents =
+            etcd::scan(&file, bytes, keep, |record| counts.add(record)).with_context(name)?;
         return Ok(CheckedBackup {
             summary: BackupSummary { format: "etcd", ..counts.finish(&contents, bytes) },
             contents,
@@ -169,7 +180,12 @@ impl BackupSummary {
     }
 
     fn finish(self, contents: &Contents, bytes: u64) -> Self {
-        Self { bytes, revision: contents.scalars.revision, leases: contents.leases.len() as u64, ..self }
+        Self {
+            bytes,
+            revision: contents.scalars.revision,
+            leases: contents.leases.len() as u64,
+            ..self
+        }
     }
 }
 
@@ -192,7 +208,8 @@ mod tests {
 
     #[test]
     fn keys_are_counted_by_resource() {
-        let check = |key: &str, expected: &str| assert_eq!(resource(key.as_bytes()), expected, "{key}");
+        let check =
+            |key: &str, expected: &str| assert_eq!(resource(key.as_bytes()), expected, "{key}");
         check("/registry/core/pods/default/web", "pods");
         check("/registry/apps/deployments/default/web", "deployments.apps");
         check("/app/config/a", "/app/");

@@ -41,8 +41,13 @@ fn print(summary: &BackupSummary) {
     say!("bytes      {}", summary.bytes);
     match (summary.sealed, summary.keys_wrapped) {
         (0, _) => {}
-        (sealed, Some(true)) => say!("encrypted  {sealed}; the keys are in it, wrapped by a passphrase"),
-        (sealed, _) => say!("encrypted  {sealed}, under keys {:?} of secrets.key, which is not in it", summary.key_ids),
+        (sealed, Some(true)) => {
+            say!("encrypted  {sealed}; the keys are in it, wrapped by a passphrase")
+        }
+        (sealed, _) => say!(
+            "encrypted  {sealed}, under keys {:?} of secrets.key, which is not in it",
+            summary.key_ids
+        ),
     }
     say!("\n{:<40} {:>9} {:>12}", "RESOURCE", "KEYS", "BYTES");
     for (resource, count) in &summary.by_resource {
@@ -51,5 +56,7 @@ fn print(summary: &BackupSummary) {
 }
 
 fn time(seconds: Option<u64>) -> String {
-    api_kinds::time::rfc3339(seconds.and_then(|s| i64::try_from(s).ok()).unwrap_or_default().saturating_mul(1_000_000))
+    api_kinds::time::rfc3339(
+        seconds.and_then(|s| i64::try_from(s).ok()).unwrap_or_default().saturating_mul(1_000_000),
+    )
 }

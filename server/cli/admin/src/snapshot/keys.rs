@@ -23,7 +23,8 @@ const BACKUP_LOCATION: &str = "/registry/core/secrets/kube-system/trireme-backup
 const SHARED_SETTINGS: &str = "/registry/core/configmaps/kube-system/trireme-installation";
 /// The ConfigMap with the keys of a kubeadm cluster. No master can join while it cannot be decrypted.
 const INHERITED_KEYS: &str = "/registry/core/configmaps/kube-system/trireme-take-over";
-const WITHOUT_KEY: &str = "If the key is lost, --without-secrets restores the objects that are not encrypted";
+const WITHOUT_KEY: &str =
+    "If the key is lost, --without-secrets restores the objects that are not encrypted";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct KeyArgs {
@@ -62,8 +63,11 @@ impl KeyArgs {
     /// Reads the keys that the user has.
     pub(super) fn read(&self) -> Result<Keys> {
         match (&self.recovery_key, &self.secrets_key, &self.passphrase_file) {
-            (Some(path), ..) => recovery_key::read(path).map(|(keyring, files)| Keys { keyring: Some(keyring), files }),
-            (None, Some(path), None) => Ok(Keys { keyring: Some(Keyring::open(path)?), ..Keys::default() }),
+            (Some(path), ..) => recovery_key::read(path)
+                .map(|(keyring, files)| Keys { keyring: Some(keyring), files }),
+            (None, Some(path), None) => {
+                Ok(Keys { keyring: Some(Keyring::open(path)?), ..Keys::default() })
+            }
             _ => Ok(Keys::default()),
         }
     }
@@ -71,24 +75,38 @@ impl KeyArgs {
     /// Adds the keys that the backup holds. Afterwards they decrypt every Secret of `state`.
     pub(super) fn unlock(&self, keys: &mut Keys, state: &mut RecoveredState) -> Result<()> {
         if let Some(path) = &self.passphrase_file {
-            let wrapped =
-                state.keys.as_ref().context("the backup has no passphrase-protected keys: use --secrets-key")?;
+            let wrapped = state
+                .keys
+                .as_ref()
+                .context("the backup has no passphrase-protected keys: use --secrets-key")?;
             keys.keyring = Some(passphrase::unwrap_keys(wrapped, path)?);
         }
         state.files.retain(|files| !files.is_empty());
-        let opened = state.files.iter().find_map(|files| ClusterFiles::decrypt(files, keys.keyring.as_ref()?));
+        let opened = state
+            .files
+            .iter()
+            .find_map(|files| ClusterFiles::decrypt(files, keys.keyring.as_ref()?));
         let are_files_locked = opened.is_none() && !state.files.is_empty();
         if let Some(mut files) = opened {
             if authority::supersedes(&keys.files.tls, &files.tls) {
                 authority::remove(&mut files.tls);
-                state.warnings.push("the backup's CA is left out, because the recovery key has a later one".to_owned());
+                state.warnings.push(
+                    "the backup's CA is left out, because the recovery key has a later one"
+                        .to_owned(),
+                );
             }
             keys.add(files)?;
         }
-        let opens = |files: &[u8]| keys.keyring.as_ref().is_some_and(|it| ClusterFiles::decrypt(files, it).is_some());
+        let opens = |files: &[u8]| {
+            keys.keyring.as_ref().is_some_and(|it| ClusterFiles::decrypt(files, it).is_some())
+        };
         let is_key_outdated = state.files.first().is_some_and(|latest| !opens(latest));
-        let locked: Vec<u32> =
-            state.contents.versions.iter().filter_map(|(_, record)| keys.missing_for(record)).collect();
+        let locked: Vec<u32> = state
+            .contents
+            .versions
+            .iter()
+            .filter_map(|(_, record)| keys.missing_for(record))
+            .collect();
         // Without Secrets, any secrets.key will do for a cluster that gets a new CA.
         let needs_files = self.keys_dir.is_some() || self.recovery_key.is_some();
         if !locked.is_empty() || (are_files_locked && needs_files) {
@@ -97,11 +115,16 @@ impl KeyArgs {
         }
         keys.encrypt_plain(&mut state.contents)?;
         if !keys.files.settings.contains_key(INSTALLATION) {
-            keys.files.settings.extend(shared_settings(&state.contents).map(|text| (INSTALLATION.to_owned(), text)));
+            keys.files.settings.extend(
+                shared_settings(&state.contents).map(|text| (INSTALLATION.to_owned(), text)),
+            );
         }
         if self.new_ca {
             if self.drill {
-                state.contents.versions.retain(|(_, it)| it.key != BACKUP_LOCATION && it.key != SHARED_SETTINGS);
+                state
+                    .contents
+                    .versions
+                    .retain(|(_, it)| it.key != BACKUP_LOCATION && it.key != SHARED_SETTINGS);
             }
             return keys.replace();
         }
@@ -115,8 +138,7 @@ impl KeyArgs {
         }
         if self.keys_dir.is_some() && !keys.files.tls.contains_key("ca.key") {
             keys.files.tls.remove("ca.crt");
-            let warning =
-                "the CA's key is in neither the backup nor the recovery key. With a new CA, nodes must join again";
+            let warning = "the CA's key is in neither the backup nor the recovery key. With a new CA, nodes must join again";
             state.warnings.push(warning.to_owned());
         }
         Ok(())
@@ -125,13 +147,20 @@ impl KeyArgs {
     fn explain(&self, locked: &[u32], state: &RecoveredState) -> String {
         let ids = Vec::from_iter(locked.iter().collect::<BTreeSet<_>>());
         let or_passphrase = if state.keys.is_some() { " or --passphrase-file" } else { "" };
-        match self.recovery_key.as_ref().or(self.passphrase_file.as_ref()).or(self.secrets_key.as_ref()) {
+        match self
+            .recovery_key
+            .as_ref()
+            .or(self.passphrase_file.as_ref())
+            .or(self.secrets_key.as_ref())
+        {
             Some(path) => format!(
                 "wrong key: {} does not decrypt this backup, which is intact. It belongs to another cluster, or was saved before \
                  secrets.key was rotated",
                 path.display()
             ),
-            None if ids.is_empty() => "the backup's CA and settings are encrypted: give --recovery-key".to_owned(),
+            None if ids.is_empty() => {
+                "the backup's CA and settings are encrypted: give --recovery-key".to_owned()
+            }
             None => format!(
                 "{} values are encrypted under keys {ids:?}: give the recovery key or the old cluster's secrets.key with \
                  --recovery-key{or_passphrase}",
@@ -148,22 +177,35 @@ impl KeyArgs {
         if let Some(directory) = &self.keys_dir {
             files.tls.insert(SECRETS_KEY.to_owned(), keyring.file_text());
             wanted.extend(files.tls.into_iter().map(|(name, text)| (directory.join(name), text)));
-            wanted.extend(files.settings.into_iter().map(|(name, text)| (directory.join("settings").join(name), text)));
+            wanted.extend(
+                files
+                    .settings
+                    .into_iter()
+                    .map(|(name, text)| (directory.join("settings").join(name), text)),
+            );
         }
         match &self.secrets_key {
-            Some(path) if self.passphrase_file.is_some() => wanted.push((path.clone(), keyring.file_text())),
+            Some(path) if self.passphrase_file.is_some() => {
+                wanted.push((path.clone(), keyring.file_text()))
+            }
             None if is_needed && wanted.is_empty() => {
                 bail!("the masters need secrets.key: give --keys-dir or --secrets-key")
             }
             _ => {}
         }
-        wanted.retain(|(path, text)| !std::fs::read_to_string(path).is_ok_and(|present| present == *text));
+        wanted.retain(|(path, text)| {
+            !std::fs::read_to_string(path).is_ok_and(|present| present == *text)
+        });
         if let Some((path, _)) = wanted.iter().find(|(path, _)| path.exists()) {
-            bail!("{} exists, and is not the restored cluster's: a restore never overwrites a key", path.display());
+            bail!(
+                "{} exists, and is not the restored cluster's: a restore never overwrites a key",
+                path.display()
+            );
         }
         for (path, text) in wanted {
             let directory = path.parent().unwrap_or(Path::new("."));
-            std::fs::create_dir_all(directory).with_context(|| format!("creating {}", directory.display()))?;
+            std::fs::create_dir_all(directory)
+                .with_context(|| format!("creating {}", directory.display()))?;
             trireme_pki::write_private(&path, text.as_bytes())?;
         }
         Ok(keyring)
@@ -184,7 +226,8 @@ impl Keys {
 
     /// Adds the files of a backup. They count more than those of a recovery key, which may be from before a rotation.
     fn add(&mut self, mut files: ClusterFiles) -> Result<()> {
-        let theirs = Keyring::parse(&files.tls.remove(SECRETS_KEY).unwrap_or_default(), "the backup")?;
+        let theirs =
+            Keyring::parse(&files.tls.remove(SECRETS_KEY).unwrap_or_default(), "the backup")?;
         if let Some(given) = &self.keyring {
             theirs.wrap_like(given);
         }
@@ -201,18 +244,26 @@ impl Keys {
 
     /// The id of the key of a value that cannot be decrypted.
     fn missing_for(&self, record: &VersionRecord) -> Option<u32> {
-        let Some(Payload::Sealed { key_id, nonce, ciphertext, .. }) = &record.payload else { return None };
-        let plain = self.keyring.as_ref().and_then(|keyring| keyring.open(&record.key, *key_id, nonce, ciphertext));
+        let Some(Payload::Sealed { key_id, nonce, ciphertext, .. }) = &record.payload else {
+            return None;
+        };
+        let plain = self
+            .keyring
+            .as_ref()
+            .and_then(|keyring| keyring.open(&record.key, *key_id, nonce, ciphertext));
         plain.is_none().then_some(*key_id)
     }
 
     fn drop_locked(&self, state: &mut RecoveredState) -> Result<()> {
         let mut lost = LostObjects::default();
-        let is_lost =
-            |(_, record): &mut (_, VersionRecord)| self.missing_for(record).is_some() || record.key == INHERITED_KEYS;
+        let is_lost = |(_, record): &mut (_, VersionRecord)| {
+            self.missing_for(record).is_some() || record.key == INHERITED_KEYS
+        };
         for (_, record) in state.contents.versions.extract_if(.., is_lost) {
             let key = String::from_utf8_lossy(&record.key);
-            state.warnings.push(format!("{} is not restored", key.trim_start_matches("/registry/core/")));
+            state
+                .warnings
+                .push(format!("{} is not restored", key.trim_start_matches("/registry/core/")));
             lost.insert(&key);
         }
         for (_, record) in &mut state.contents.versions {
@@ -224,13 +275,15 @@ impl Keys {
 
     /// Encrypts what the store keeps encrypted and an etcd snapshot holds in the clear.
     fn encrypt_plain(&mut self, contents: &mut Contents) -> Result<()> {
-        let prefixes: Vec<String> = KINDS.iter().filter(|kind| kind.sealed).map(|kind| kind.key_prefix()).collect();
+        let prefixes: Vec<String> =
+            KINDS.iter().filter(|kind| kind.sealed).map(|kind| kind.key_prefix()).collect();
         for (_, record) in &mut contents.versions {
             if let Some(Payload::Object { json, splice_at }) = &record.payload
                 && prefixes.iter().any(|prefix| record.key.starts_with(prefix.as_bytes()))
             {
                 let keyring = self.keyring.take().map_or_else(Keyring::generate, Ok)?;
-                record.payload = Some(self.keyring.insert(keyring).seal(&record.key, json, *splice_at));
+                record.payload =
+                    Some(self.keyring.insert(keyring).seal(&record.key, json, *splice_at));
             }
         }
         Ok(())
@@ -242,6 +295,7 @@ fn shared_settings(contents: &Contents) -> Option<String> {
     let (_, record) = contents.versions.iter().find(|(_, record)| record.key == SHARED_SETTINGS)?;
     let Some(Payload::Object { json, .. }) = &record.payload else { return None };
     let object: Value = api_json::from_slice(json).ok()?;
-    let shared: Value = api_json::from_slice(ConfigMap::of(&object).data().get("settings")?.as_bytes()).ok()?;
+    let shared: Value =
+        api_json::from_slice(ConfigMap::of(&object).data().get("settings")?.as_bytes()).ok()?;
     Some(json!({"shared": shared}).to_string())
 }

@@ -61,19 +61,25 @@ fn use_installed_keys() -> Result<()> {
     if variables.is_empty() || std::env::var_os("AWS_ACCESS_KEY_ID").is_some() {
         return Ok(());
     }
-    let error = Command::new("/proc/self/exe").args(std::env::args_os().skip(1)).envs(variables).exec();
+    let error =
+        Command::new("/proc/self/exe").args(std::env::args_os().skip(1)).envs(variables).exec();
     Err(error).context("running with the master's keys for the bucket")
 }
 
 fn print_coverage(timeline: &Timeline, all: &[Timeline]) {
     let end = timeline.latest_restorable().unwrap_or_default();
-    eprintln!("continuous backup {}: from {} to {end}", timeline.name, rfc3339(timeline.first().time_us));
+    eprintln!(
+        "continuous backup {}: from {} to {end}",
+        timeline.name,
+        rfc3339(timeline.first().time_us)
+    );
     if let Some(parent) = all.iter().rfind(|other| timeline.descends_from(other)) {
         eprintln!("  restored from {}", parent.name);
     }
 
-    let print =
-        |word: &str, from_us, to_us| eprintln!("  {word:<8} {} to {}", rfc3339_micro(from_us), rfc3339_micro(to_us));
+    let print = |word: &str, from_us, to_us| {
+        eprintln!("  {word:<8} {} to {}", rfc3339_micro(from_us), rfc3339_micro(to_us))
+    };
     let mut next_us = timeline.first().time_us;
     for times in timeline.covered_times() {
         if next_us < *times.start() {
@@ -87,6 +93,10 @@ fn print_coverage(timeline: &Timeline, all: &[Timeline]) {
         print("gap", next_us, last.time_us);
     }
     if end.revision < last.revision {
-        eprintln!("  a file is missing: revisions {} to {} cannot be restored", end.revision + 1, last.revision);
+        eprintln!(
+            "  a file is missing: revisions {} to {} cannot be restored",
+            end.revision + 1,
+            last.revision
+        );
     }
 }

@@ -11,7 +11,10 @@ use trireme_pki::keyring::Keyring;
 use super::lost_objects::plain_json;
 
 /// Prints the volumes that may hold data, if there are any.
-pub(super) fn print<'a>(records: impl Iterator<Item = &'a VersionRecord>, keyring: Option<&Keyring>) {
+pub(super) fn print<'a>(
+    records: impl Iterator<Item = &'a VersionRecord>,
+    keyring: Option<&Keyring>,
+) {
     let prefix = PERSISTENT_VOLUME.key_prefix();
     let volumes = records.filter(|record| record.key.starts_with(prefix.as_bytes()));
     let mut lines: Vec<String> = volumes.filter_map(|record| describe(record, keyring)).collect();
@@ -19,9 +22,13 @@ pub(super) fn print<'a>(records: impl Iterator<Item = &'a VersionRecord>, keyrin
         return;
     }
     lines.sort();
-    eprintln!("Backups hold no volumes. A pod waits until its volume's directory exists on a node of this name:");
+    eprintln!(
+        "Backups hold no volumes. A pod waits until its volume's directory exists on a node of this name:"
+    );
     lines.iter().for_each(|line| eprintln!("  {}", line.escape_debug()));
-    eprintln!("Install a replacement for such a node with its --name, and restore the directories from your own copy.");
+    eprintln!(
+        "Install a replacement for such a node with its --name, and restore the directories from your own copy."
+    );
 }
 
 fn describe(record: &VersionRecord, keyring: Option<&Keyring>) -> Option<String> {

@@ -25,7 +25,10 @@ pub(super) struct LostObjects {
 }
 
 /// The JSON of a stored object, and the offset at which the fields of its metadata begin.
-pub(super) fn plain_json(record: &VersionRecord, keyring: Option<&Keyring>) -> Option<(Bytes, u32)> {
+pub(super) fn plain_json(
+    record: &VersionRecord,
+    keyring: Option<&Keyring>,
+) -> Option<(Bytes, u32)> {
     match record.payload.as_ref()? {
         Payload::Object { json, splice_at } => Some((json.clone(), *splice_at)),
         Payload::Sealed { key_id, nonce, ciphertext, splice_at } => {
@@ -44,10 +47,15 @@ impl LostObjects {
     }
 
     /// Removes a restored object's references to lost ones. Returns a warning if it had any.
-    pub(super) fn detach(&self, record: &mut VersionRecord, keyring: Option<&Keyring>) -> Result<Option<String>> {
+    pub(super) fn detach(
+        &self,
+        record: &mut VersionRecord,
+        keyring: Option<&Keyring>,
+    ) -> Result<Option<String>> {
         let Some((json, splice_at)) = plain_json(record, keyring) else { return Ok(None) };
         let key = String::from_utf8_lossy(&record.key).into_owned();
-        let mut object: Value = api_json::from_slice(&json).with_context(|| format!("reading {key}"))?;
+        let mut object: Value =
+            api_json::from_slice(&json).with_context(|| format!("reading {key}"))?;
         let mut outcomes = self.orphan(&mut object);
         if key.starts_with(&PERSISTENT_VOLUME.key_prefix()) {
             outcomes.extend(self.reserve(PersistentVolume::of_mut(&mut object)));
@@ -59,28 +67,38 @@ impl LostObjects {
         let head = json.get(..splice_at as usize).with_context(|| format!("{key} is damaged"))?;
         let json = serialize(head, &object);
         record.payload = Some(match (&record.payload, keyring) {
-            (Some(Payload::Sealed { .. }), Some(keyring)) => keyring.seal(&record.key, &json, splice_at),
+            (Some(Payload::Sealed { .. }), Some(keyring)) => {
+                keyring.seal(&record.key, &json, splice_at)
+            }
             _ => Payload::Object { json: json.into(), splice_at },
         });
-        Ok(Some(format!("{} {}", key.trim_start_matches("/registry/core/"), outcomes.join(", and "))))
+        Ok(Some(format!(
+            "{} {}",
+            key.trim_start_matches("/registry/core/"),
+            outcomes.join(", and ")
+        )))
     }
 
     fn orphan(&self, object: &mut Value) -> Vec<String> {
         let metadata = PartialObjectMetadata::of_mut(object).metadata_mut();
         let owners = metadata.owner_references().iter().cloned();
-        let (lost, kept): (Vec<_>, Vec<_>) = owners.partition(|owner| self.has_owner(metadata.namespace(), owner));
+        let (lost, kept): (Vec<_>, Vec<_>) =
+            owners.partition(|owner| self.has_owner(metadata.namespace(), owner));
         if !lost.is_empty() {
             metadata.set_owner_references(kept);
         }
-        lost.iter().map(|owner| format!("is kept without its owner {}/{}", owner.kind(), owner.name())).collect()
+        lost.iter()
+            .map(|owner| format!("is kept without its owner {}/{}", owner.kind(), owner.name()))
+            .collect()
     }
 
     /// A reference names a kind, and a key a resource. A custom kind's definition may be lost too, so any resource of its group counts.
     fn has_owner(&self, namespace: &str, owner: &OwnerReference) -> bool {
         let owner_group = owner.api_version().split_once('/').map_or("", |(group, _)| group);
         let name = owner.name();
-        if let Some(kind) =
-            api_kinds::registry::KINDS.iter().find(|it| it.group == owner_group && it.kind == owner.kind())
+        if let Some(kind) = api_kinds::registry::KINDS
+            .iter()
+            .find(|it| it.group == owner_group && it.kind == owner.kind())
         {
             return self.keys.contains(&kind.key(namespace, name));
         }

@@ -22,24 +22,34 @@ pub(super) fn run(args: &Args) -> Result<()> {
     // In plain text, so that it outlasts the KMS and its keys.
     key.tls.insert(SECRETS_KEY.to_owned(), Keyring::open(&args.tls_dir.join(SECRETS_KEY))?.text());
     if !key.tls.contains_key("ca.key") {
-        eprintln!("warning: {} has no ca.key, so a restored cluster would get a new CA", args.tls_dir.display());
+        eprintln!(
+            "warning: {} has no ca.key, so a restored cluster would get a new CA",
+            args.tls_dir.display()
+        );
     }
     if has_replaced_upgrade_key(&key) {
         key.settings.remove("upgrade.key");
         eprintln!(
             "warning: upgrade.pub does not trust upgrade.key, which is left out; put the new key in its place to include it"
         );
-    } else if args.tls_dir.with_file_name(INSTALLATION).exists() && !key.settings.contains_key("upgrade.key") {
-        eprintln!("warning: this master has no upgrade.key; run this on the first master to include it");
+    } else if args.tls_dir.with_file_name(INSTALLATION).exists()
+        && !key.settings.contains_key("upgrade.key")
+    {
+        eprintln!(
+            "warning: this master has no upgrade.key; run this on the first master to include it"
+        );
     }
     // Not `say!`: a full disk must be an error.
     let text = format!("{:#}\n", api_json::to_value(&key)?);
-    std::io::Write::write_all(&mut std::io::stdout(), text.as_bytes()).context("writing the recovery key")
+    std::io::Write::write_all(&mut std::io::stdout(), text.as_bytes())
+        .context("writing the recovery key")
 }
 
 /// Such a key may be a stolen one, and a restored cluster could not upgrade with it.
 fn has_replaced_upgrade_key(files: &ClusterFiles) -> bool {
-    let Some((private, trusted)) = files.settings.get("upgrade.key").zip(files.settings.get("upgrade.pub")) else {
+    let Some((private, trusted)) =
+        files.settings.get("upgrade.key").zip(files.settings.get("upgrade.pub"))
+    else {
         return false;
     };
     UpgradeKey::from_pem(private)
@@ -59,12 +69,14 @@ pub(super) fn read(path: &Path) -> Result<(Keyring, ClusterFiles)> {
     } else {
         read_saved(path).with_context(|| format!("reading the recovery key {}", path.display()))?
     };
-    let keyring = match Keyring::parse(files.tls.get(SECRETS_KEY).map_or("", String::as_str), SECRETS_KEY) {
-        Err(error) if error.is::<KmsError>() => return Err(error),
-        parsed => parsed.ok(),
-    };
-    let keyring = keyring
-        .with_context(|| format!("wrong key: {} is neither a recovery key nor a secrets.key", path.display()))?;
+    let keyring =
+        match Keyring::parse(files.tls.get(SECRETS_KEY).map_or("", String::as_str), SECRETS_KEY) {
+            Err(error) if error.is::<KmsError>() => return Err(error),
+            parsed => parsed.ok(),
+        };
+    let keyring = keyring.with_context(|| {
+        format!("wrong key: {} is neither a recovery key nor a secrets.key", path.display())
+    })?;
     Ok((keyring, files))
 }
 
@@ -86,11 +98,15 @@ fn parse_saved(bytes: &[u8]) -> Result<ClusterFiles> {
     }
     let text = text.replace('\u{a0}', " ");
     if !text.contains("\"tls\"") {
-        return Ok(ClusterFiles { tls: [(SECRETS_KEY.to_owned(), text)].into(), ..Default::default() });
+        return Ok(ClusterFiles {
+            tls: [(SECRETS_KEY.to_owned(), text)].into(),
+            ..Default::default()
+        });
     }
     // JSON escapes the line breaks in its strings, so all others can go.
-    ClusterFiles::parse(text.replace(['\r', '\n'], "").as_bytes())
-        .context("this copy is incomplete or damaged; copy it again, from its first { to its last }")
+    ClusterFiles::parse(text.replace(['\r', '\n'], "").as_bytes()).context(
+        "this copy is incomplete or damaged; copy it again, from its first { to its last }",
+    )
 }
 
 #[cfg(test)]
@@ -99,8 +115,10 @@ mod tests {
 
     #[test]
     fn a_key_survives_editors_and_pasting() {
-        let key =
-            ClusterFiles { tls: [(SECRETS_KEY.to_owned(), "1 abcdef\n".to_owned())].into(), ..Default::default() };
+        let key = ClusterFiles {
+            tls: [(SECRETS_KEY.to_owned(), "1 abcdef\n".to_owned())].into(),
+            ..Default::default()
+        };
         let text = format!("{:#}\n", api_json::to_value(&key).unwrap());
         let marked = format!("\u{feff}{text}");
         for saved in [

@@ -63,18 +63,25 @@ pub(super) struct Args {
 
 /// Checks everything before it writes anything.
 pub(super) async fn run(args: Args, output: Output) -> Result<()> {
-    let target = args.dir.as_ref().or(args.data_dir.first()).context("give --dir or --data-dir")?.clone();
+    let target =
+        args.dir.as_ref().or(args.data_dir.first()).context("give --dir or --data-dir")?.clone();
     for path in args.dir.iter().chain(&args.data_dir) {
         let is_new = path.symlink_metadata().is_err() && path.file_name().is_some();
-        ensure!(is_new, "{} exists: a restore never overwrites anything; name a new directory", path.display());
+        ensure!(
+            is_new,
+            "{} exists: a restore never overwrites anything; name a new directory",
+            path.display()
+        );
     }
     raft_node::set_memory_limit(SMALLEST_MASTER_BYTES);
     // The system's temporary directory may be in memory, or read-only.
     let scratch_dir = target.ancestors().find(|it| it.is_dir()).unwrap_or(Path::new("."));
 
     let mut keys = args.keys.read()?;
-    let mut state =
-        args.source.read(keys.keyring.as_ref(), args.members.len() <= args.data_dir.len(), scratch_dir).await?;
+    let mut state = args
+        .source
+        .read(keys.keyring.as_ref(), args.members.len() <= args.data_dir.len(), scratch_dir)
+        .await?;
     blocking(move || {
         args.keys.unlock(&mut keys, &mut state)?;
         restore(&args, &target, keys, state, output)
@@ -82,7 +89,13 @@ pub(super) async fn run(args: Args, output: Output) -> Result<()> {
     .await
 }
 
-fn restore(args: &Args, target: &Path, keys: Keys, state: RecoveredState, output: Output) -> Result<()> {
+fn restore(
+    args: &Args,
+    target: &Path,
+    keys: Keys,
+    state: RecoveredState,
+    output: Output,
+) -> Result<()> {
     let trust_as_of = (state.trust_us > 0).then(|| api_kinds::time::rfc3339(state.trust_us));
     let RecoveredState { cluster, time_us, mut contents, highest_revision, warnings, .. } = state;
     if holds_kubernetes(&contents) {
@@ -91,16 +104,25 @@ fn restore(args: &Args, target: &Path, keys: Keys, state: RecoveredState, output
     for warning in &warnings {
         eprintln!("warning: {warning}");
     }
-    super::local_volumes::print(contents.versions.iter().map(|(_, record)| record), keys.keyring.as_ref());
+    super::local_volumes::print(
+        contents.versions.iter().map(|(_, record)| record),
+        keys.keyring.as_ref(),
+    );
     let from_revision = contents.scalars.revision;
     let from = match time_us {
         0 => format!("revision {from_revision}"),
-        _ => format!("the cluster {cluster} at {}, revision {from_revision}", api_kinds::time::rfc3339(time_us)),
+        _ => format!(
+            "the cluster {cluster} at {}, revision {from_revision}",
+            api_kinds::time::rfc3339(time_us)
+        ),
     };
     let undone = highest_revision.saturating_sub(from_revision);
     contents.bump_revisions(RevisionBump(args.raise_revisions_by.saturating_add(undone)))?;
     let Contents { scalars, versions, leases, revocations, lineage, history } = contents;
-    let mut seed = Seed { state: RestoredState { scalars, versions, leases, revocations, parent: lineage }, history };
+    let mut seed = Seed {
+        state: RestoredState { scalars, versions, leases, revocations, parent: lineage },
+        history,
+    };
     match &args.dir {
         Some(dir) => restore_local(args, dir, keys.keyring, &mut seed)?,
         None => restore_masters(args, keys, &mut seed)?,
@@ -116,7 +138,9 @@ fn restore(args: &Args, target: &Path, keys: Keys, state: RecoveredState, output
     if output.value(&restored) {
         return Ok(());
     }
-    say!("restored {keys} keys and {leases} leases at revision {revision}; everything before is compacted");
+    say!(
+        "restored {keys} keys and {leases} leases at revision {revision}; everything before is compacted"
+    );
     say!("the state is that of {from}");
     if let Some(time) = trust_as_of {
         say!("the backups know the CA and the revocations as of {time}");
@@ -124,7 +148,9 @@ fn restore(args: &Args, target: &Path, keys: Keys, state: RecoveredState, output
     if let Some(dir) = &args.dir {
         say!("start it: ./x up --dir {}", dir.display());
     } else if args.cluster_id.is_none() {
-        say!("restore the same state on the other masters, then start all with a --cluster-id never used before");
+        say!(
+            "restore the same state on the other masters, then start all with a --cluster-id never used before"
+        );
     }
     Ok(())
 }
@@ -165,16 +191,24 @@ fn restore_masters(args: &Args, keys: Keys, seed: &mut Seed) -> Result<()> {
     let keyring = Arc::new(args.keys.write(keys)?);
     for directory in &args.data_dir {
         write_data_folder(directory, &members, keyring.clone(), seed)?;
-        if let (Some(cluster), Some(identity)) = (args.cluster_id.clone(), Identity::read(directory)?) {
+        if let (Some(cluster), Some(identity)) =
+            (args.cluster_id.clone(), Identity::read(directory)?)
+        {
             Identity { cluster, ..identity }.write(directory)?;
         }
     }
     Ok(())
 }
 
-fn write_data_folder(folder: &Path, members: &[Member], keyring: Arc<Keyring>, seed: &mut Seed) -> Result<()> {
+fn write_data_folder(
+    folder: &Path,
+    members: &[Member],
+    keyring: Arc<Keyring>,
+    seed: &mut Seed,
+) -> Result<()> {
     if let Some(parent) = folder.parent() {
-        std::fs::create_dir_all(parent).with_context(|| format!("creating {}", parent.display()))?;
+        std::fs::create_dir_all(parent)
+            .with_context(|| format!("creating {}", parent.display()))?;
     }
     Ok(raft_node::restore_with_history(folder, members, keyring, &seed.state, |write| {
         seed.history.as_mut().map_or(Ok(()), |history| history.for_each_batch(write))

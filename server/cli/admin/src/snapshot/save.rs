@@ -17,8 +17,7 @@ use crate::output::Output;
 
 /// How often a backup that breaks off is taken anew: often enough for the masters of a cluster that restart one by one.
 const ATTEMPTS: usize = 3;
-const KUBECONFIG_HELP: &str =
-    "Kubeconfig file. [default: the local or installed cluster, else $KUBECONFIG, else ~/.kube/config]";
+const KUBECONFIG_HELP: &str = "Kubeconfig file. [default: the local or installed cluster, else $KUBECONFIG, else ~/.kube/config]";
 
 /// `trireme snapshot save`
 #[derive(Debug, clap::Args)]
@@ -51,12 +50,17 @@ pub(super) async fn run(args: Args, output: Output) -> Result<()> {
     if args.file.exists() {
         bail!("{} exists: choose another name, or remove it first", args.file.display());
     }
-    let passphrase = args.passphrase_file.as_ref().map(|path| passphrase(path)).transpose()?.unwrap_or_default();
+    let passphrase =
+        args.passphrase_file.as_ref().map(|path| passphrase(path)).transpose()?.unwrap_or_default();
     let format = match args.format {
         Format::Trireme => v1::backup_request::Format::Trireme,
         Format::Etcd => v1::backup_request::Format::Etcd,
     };
-    let request = v1::BackupRequest { format: format.into(), passphrase: passphrase.into(), history: args.history };
+    let request = v1::BackupRequest {
+        format: format.into(),
+        passphrase: passphrase.into(),
+        history: args.history,
+    };
     let client = args.access.backup_client()?;
     let partial = PathBuf::from(format!("{}.partial", args.file.display()));
     let mut attempt = 1;
@@ -79,17 +83,30 @@ pub(super) async fn run(args: Args, output: Output) -> Result<()> {
         }
     };
     let checked = partial.clone();
-    let summary = tokio::task::spawn_blocking(move || file::read(&checked, Keep::Metadata, None)).await?;
+    let summary =
+        tokio::task::spawn_blocking(move || file::read(&checked, Keep::Metadata, None)).await?;
     let summary = summary.with_context(|| format!("checking {}", partial.display()))?.summary;
     fs::rename(&partial, &args.file).with_context(|| format!("writing {}", args.file.display()))?;
-    let folder = args.file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let folder = args
+        .file
+        .parent()
+        .filter(|folder| !folder.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
     File::open(folder)?.sync_all()?;
     if output.value(&of_file(&args.file, &summary)?) {
         return Ok(());
     }
-    say!("saved {}: {bytes} bytes, {} keys as of revision {}", args.file.display(), summary.keys, summary.revision);
+    say!(
+        "saved {}: {bytes} bytes, {} keys as of revision {}",
+        args.file.display(),
+        summary.keys,
+        summary.revision
+    );
     if summary.sealed > 0 && summary.keys_wrapped == Some(false) {
-        say!("{} of its values are encrypted: keep a copy of secrets.key separately from the backup", summary.sealed);
+        say!(
+            "{} of its values are encrypted: keep a copy of secrets.key separately from the backup",
+            summary.sealed
+        );
     }
     Ok(())
 }

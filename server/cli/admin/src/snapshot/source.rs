@@ -38,7 +38,8 @@ impl Source {
         scratch_dir: &Path,
     ) -> Result<RecoveredState> {
         let may_be_object = location::is_remote(&self.file) && location::object(&self.file).is_ok();
-        let is_location = Path::new(&self.file).is_dir() || (location::is_remote(&self.file) && !may_be_object);
+        let is_location =
+            Path::new(&self.file).is_dir() || (location::is_remote(&self.file) && !may_be_object);
         if is_location {
             return self.read_location(keyring, scratch_dir).await;
         }
@@ -47,20 +48,29 @@ impl Source {
             Ok(backup) => {
                 let mut state = self.of_backup(backup)?;
                 state.trust_us = state.time_us;
-                if has_all_masters && let Err(error) = self.update_trust(keyring, &mut state).await {
-                    state.warnings.push(format!("later backups were not searched for a CA or revocations: {error:#}"));
+                if has_all_masters && let Err(error) = self.update_trust(keyring, &mut state).await
+                {
+                    state.warnings.push(format!(
+                        "later backups were not searched for a CA or revocations: {error:#}"
+                    ));
                 }
                 Ok(state)
             }
             Err(error) if may_be_object => match self.read_location(keyring, scratch_dir).await {
-                Err(other) if matches!(other.downcast_ref(), Some(RestoreError::NoBackup)) => Err(error),
+                Err(other) if matches!(other.downcast_ref(), Some(RestoreError::NoBackup)) => {
+                    Err(error)
+                }
                 read => read,
             },
             Err(error) => Err(error),
         }
     }
 
-    async fn read_location(&self, keyring: Option<&Keyring>, scratch_dir: &Path) -> Result<RecoveredState> {
+    async fn read_location(
+        &self,
+        keyring: Option<&Keyring>,
+        scratch_dir: &Path,
+    ) -> Result<RecoveredState> {
         let point = match self.at {
             None => RestorePoint::Latest,
             Some(Moment::Revision(revision)) => RestorePoint::Revision(revision),
@@ -71,19 +81,34 @@ impl Source {
         };
         let location: Location = self.file.parse().map_err(anyhow::Error::msg)?;
         let target = BackupTarget::open(&location, &self.s3)?;
-        let selection =
-            Selection { point, accepts_nearest: self.nearest, cluster: self.from_cluster.as_deref(), keyring };
-        Box::pin(restore::read(&target, &selection, scratch_dir)).await.with_context(|| self.file.clone())
+        let selection = Selection {
+            point,
+            accepts_nearest: self.nearest,
+            cluster: self.from_cluster.as_deref(),
+            keyring,
+        };
+        Box::pin(restore::read(&target, &selection, scratch_dir))
+            .await
+            .with_context(|| self.file.clone())
     }
 
     /// Takes the CA and the revocations from the location in which a single backup lies.
-    async fn update_trust(&self, keyring: Option<&Keyring>, state: &mut RecoveredState) -> Result<()> {
+    async fn update_trust(
+        &self,
+        keyring: Option<&Keyring>,
+        state: &mut RecoveredState,
+    ) -> Result<()> {
         let location = if location::is_remote(&self.file) {
             location::object(&self.file).map_err(anyhow::Error::msg)?.0
         } else {
             Location::Folder(Path::new(&self.file).with_file_name("."))
         };
-        Ok(Box::pin(restore::update_trust(&BackupTarget::open(&location, &self.s3)?, keyring, state)).await?)
+        Ok(Box::pin(restore::update_trust(
+            &BackupTarget::open(&location, &self.s3)?,
+            keyring,
+            state,
+        ))
+        .await?)
     }
 
     fn of_backup(&self, backup: file::CheckedBackup) -> Result<RecoveredState> {
@@ -92,7 +117,11 @@ impl Source {
             "{} is a single backup: --at and --from-cluster need the directory or prefix that masters write to",
             self.file
         );
-        let taken_s = backup.summary.taken_s.and_then(|seconds| i64::try_from(seconds).ok()).unwrap_or_default();
+        let taken_s = backup
+            .summary
+            .taken_s
+            .and_then(|seconds| i64::try_from(seconds).ok())
+            .unwrap_or_default();
         Ok(RecoveredState {
             cluster: backup.summary.cluster,
             time_us: taken_s.saturating_mul(1_000_000),

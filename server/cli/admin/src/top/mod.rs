@@ -53,7 +53,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             }
             return Ok(());
         }
-        let mut screen = Screen::open().context("a terminal is required; use --once to print the status and exit")?;
+        let mut screen = Screen::open()
+            .context("a terminal is required; use --once to print the status and exit")?;
         let mut tick = tokio::time::interval(Duration::from_millis(args.every_ms));
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -82,8 +83,11 @@ async fn fetch(client: &Client) -> Result<(ClusterReport, NodeCounts)> {
 fn count(list: &Value) -> NodeCounts {
     let items = list["items"].as_array().map(Vec::as_slice).unwrap_or_default();
     let is_ready = |node: &&Value| {
-        let conditions = node["status"]["conditions"].as_array().map(Vec::as_slice).unwrap_or_default();
-        conditions.iter().any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+        let conditions =
+            node["status"]["conditions"].as_array().map(Vec::as_slice).unwrap_or_default();
+        conditions
+            .iter()
+            .any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
     };
     NodeCounts { ready: items.iter().filter(is_ready).count(), all: items.len() }
 }

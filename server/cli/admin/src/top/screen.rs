@@ -60,11 +60,16 @@ impl Screen {
 
     fn paint(&self) -> io::Result<()> {
         // Some terminals (a serial line, `script`) do not know how large they are.
-        let size = rustix::termios::tcgetwinsize(io::stdout()).ok().filter(|size| size.ws_col > 0 && size.ws_row > 0);
-        let (width, height) = size.map_or((120, 40), |size| (usize::from(size.ws_col), usize::from(size.ws_row)));
+        let size = rustix::termios::tcgetwinsize(io::stdout())
+            .ok()
+            .filter(|size| size.ws_col > 0 && size.ws_row > 0);
+        let (width, height) =
+            size.map_or((120, 40), |size| (usize::from(size.ws_col), usize::from(size.ws_row)));
         let mut frame = String::from("\x1b[H");
         let last = match &self.error {
-            Some(what) => format!("\x1b[31mno master answers: {}\x1b[0m", cut(what, width.saturating_sub(20))),
+            Some(what) => {
+                format!("\x1b[31mno master answers: {}\x1b[0m", cut(what, width.saturating_sub(20)))
+            }
             None => "\x1b[2mpress q to quit\x1b[0m".to_owned(),
         };
         for line in self.shown.iter().take(height.saturating_sub(2)) {

@@ -86,9 +86,11 @@ const CONTROLLER_ROWS_MAX: usize = 5;
 
 /// The whole screen.
 pub(super) fn lines(cluster: &ClusterReport, nodes: NodeCounts) -> Vec<Line> {
-    let reports: Vec<&MasterReport> = cluster.members.iter().filter_map(|member| member.report.as_ref()).collect();
+    let reports: Vec<&MasterReport> =
+        cluster.members.iter().filter_map(|member| member.report.as_ref()).collect();
     let leader = reports.iter().find(|report| report.leads).copied();
-    let mut lines = vec![summary(cluster, leader), totals(&reports, leader, nodes), Line::default(), heading()];
+    let mut lines =
+        vec![summary(cluster, leader), totals(&reports, leader, nodes), Line::default(), heading()];
     lines.extend(cluster.members.iter().map(|member| row(member, leader)));
     lines.push(Line::default());
     lines.extend(leader.and_then(|leader| Some(backups(leader.backups.as_ref()?, &leader.name))));
@@ -114,14 +116,21 @@ fn summary(cluster: &ClusterReport, leader: Option<&MasterReport>) -> Line {
 
 fn totals(reports: &[&MasterReport], leader: Option<&MasterReport>, nodes: NodeCounts) -> Line {
     let any = leader.or_else(|| reports.first().copied());
-    let object = |resource: &str| any.and_then(|report| report.objects.get(resource)).copied().unwrap_or(0);
+    let object =
+        |resource: &str| any.and_then(|report| report.objects.get(resource)).copied().unwrap_or(0);
     let revision = reports.iter().map(|report| report.revision).max().unwrap_or(0);
     let objects: usize = any.map_or(0, |report| report.objects.values().sum());
     let watches: u64 = reports.iter().map(|report| report.watches).sum();
     let tone = if nodes.ready == nodes.all { Style::Plain } else { Style::Bad };
-    Line::of(format!("revision {revision}   objects {objects}   watches {watches}   "), Style::Plain)
-        .and(format!("nodes {} of {} ready", nodes.ready, nodes.all), tone)
-        .and(format!("   pods {}   deployments {}", object("pods"), object("deployments.apps")), Style::Plain)
+    Line::of(
+        format!("revision {revision}   objects {objects}   watches {watches}   "),
+        Style::Plain,
+    )
+    .and(format!("nodes {} of {} ready", nodes.ready, nodes.all), tone)
+    .and(
+        format!("   pods {}   deployments {}", object("pods"), object("deployments.apps")),
+        Style::Plain,
+    )
 }
 
 fn heading() -> Line {
@@ -138,14 +147,17 @@ fn cells(texts: [String; 14]) -> String {
 fn row(member: &MemberReport, leader: Option<&MasterReport>) -> Line {
     let Some(report) = &member.report else {
         let why = member.error.as_deref().unwrap_or("does not answer");
-        return Line::of(format!("{:<10}", member.name), Style::Plain).and(format!("gone: {why}"), Style::Bad);
+        return Line::of(format!("{:<10}", member.name), Style::Plain)
+            .and(format!("gone: {why}"), Style::Bad);
     };
     let (state, tone) = match (report.leads, report.ready) {
         (true, _) => ("leader", Style::Strong),
         (false, true) => (report.role.as_str(), Style::Good),
         (false, false) => ("not ready", Style::Bad),
     };
-    let lag = leader.filter(|leader| leader.id != report.id).map(|leader| leader.lag.get(&report.id).copied());
+    let lag = leader
+        .filter(|leader| leader.id != report.id)
+        .map(|leader| leader.lag.get(&report.id).copied());
     let recent = &report.recent;
     let texts = [
         String::new(),
@@ -154,10 +166,16 @@ fn row(member: &MemberReport, leader: Option<&MasterReport>) -> Line {
         report.last_index.to_string(),
         report.applied_index.to_string(),
         // A leader does not know what a member holds that has not answered it yet.
-        lag.map_or_else(String::new, |lag| lag.map_or_else(|| "-".to_owned(), |entries| entries.to_string())),
+        lag.map_or_else(String::new, |lag| {
+            lag.map_or_else(|| "-".to_owned(), |entries| entries.to_string())
+        }),
         format!("{:.0}", recent.entries_per_s),
         format!("{:.0}", recent.requests_per_s),
-        if report.leads { quantiles(recent.commit_p50_us, recent.commit_p99_us) } else { String::new() },
+        if report.leads {
+            quantiles(recent.commit_p50_us, recent.commit_p99_us)
+        } else {
+            String::new()
+        },
         quantiles(recent.fsync_p50_us, recent.fsync_p99_us),
         report.watches.to_string(),
         format!("{} MB", report.process.resident_bytes / 1_000_000),
@@ -165,7 +183,9 @@ fn row(member: &MemberReport, leader: Option<&MasterReport>) -> Line {
         report.elections_won.to_string(),
     ];
     let rest: String = cells(texts).chars().skip(21).collect();
-    Line::of(format!("{:<10}", member.name), Style::Strong).and(format!("{state:<11}"), tone).and(rest, Style::Plain)
+    Line::of(format!("{:<10}", member.name), Style::Strong)
+        .and(format!("{state:<11}"), tone)
+        .and(rest, Style::Plain)
 }
 
 fn quantiles(p50_us: u64, p99_us: u64) -> String {
@@ -184,12 +204,17 @@ fn short(us: u64) -> String {
 /// A folder is told as the leader sees it: another master's may be another folder.
 fn backups(report: &trireme_backup::BackupReport, leader: &str) -> Line {
     let last = match i64::try_from(report.last_s) {
-        Ok(last_s) if last_s > 0 => format!("last at {}", api_kinds::time::rfc3339(last_s.saturating_mul(1_000_000))),
+        Ok(last_s) if last_s > 0 => {
+            format!("last at {}", api_kinds::time::rfc3339(last_s.saturating_mul(1_000_000)))
+        }
         _ => "none yet".to_owned(),
     };
-    let of_whom = if report.place.starts_with("s3://") { String::new() } else { format!(" of {leader}") };
-    let line =
-        Line::of(format!("backups     {last}, {} kept in {}{of_whom}   ", report.kept, report.place), Style::Plain);
+    let of_whom =
+        if report.place.starts_with("s3://") { String::new() } else { format!(" of {leader}") };
+    let line = Line::of(
+        format!("backups     {last}, {} kept in {}{of_whom}   ", report.kept, report.place),
+        Style::Plain,
+    );
     if report.failing.is_empty() {
         line.and(report.restorable(), Style::Plain)
     } else {
@@ -198,7 +223,8 @@ fn backups(report: &trireme_backup::BackupReport, leader: &str) -> Line {
 }
 
 fn history(report: &MasterReport) -> Line {
-    let [size, budget] = [report.history_bytes, report.history_budget_bytes].map(|bytes| bytes.div_ceil(1 << 20));
+    let [size, budget] =
+        [report.history_bytes, report.history_budget_bytes].map(|bytes| bytes.div_ceil(1 << 20));
     let age = match report.history_age_s / 60 {
         minutes @ 0..120 => format!("{minutes} min"),
         minutes => format!("{} h", minutes / 60),
@@ -207,26 +233,43 @@ fn history(report: &MasterReport) -> Line {
 }
 
 fn manager(leader: Option<&MasterReport>) -> Vec<Line> {
-    let Some((leader, now)) = leader.and_then(|leader| Some((leader, leader.manager.as_ref()?))) else {
+    let Some((leader, now)) = leader.and_then(|leader| Some((leader, leader.manager.as_ref()?)))
+    else {
         return vec![Line::of("no manager runs", Style::Bad)];
     };
-    let mut busy: Vec<_> =
-        now.controllers.iter().filter(|queue| queue.failing > 0 || queue.ready + queue.in_flight > 0).collect();
+    let mut busy: Vec<_> = now
+        .controllers
+        .iter()
+        .filter(|queue| queue.failing > 0 || queue.ready + queue.in_flight > 0)
+        .collect();
     busy.sort_by_key(|queue| std::cmp::Reverse((queue.failing, queue.ready + queue.in_flight)));
     let counts = format!("   {} busy   {} idle", busy.len(), now.controllers.len() - busy.len());
     let tone = if now.pods_unschedulable > 0 { Style::Bad } else { Style::Plain };
     let mut lines = vec![
-        Line::of(format!("scheduler   {} bound   {} to place   ", now.bound, now.pods_active), Style::Plain)
-            .and(format!("{} backing off   {} fit nowhere", now.pods_backoff, now.pods_unschedulable), tone),
-        Line::of(format!("controllers at {}, epoch {}{counts}", leader.name, now.epoch), Style::Plain),
+        Line::of(
+            format!("scheduler   {} bound   {} to place   ", now.bound, now.pods_active),
+            Style::Plain,
+        )
+        .and(
+            format!("{} backing off   {} fit nowhere", now.pods_backoff, now.pods_unschedulable),
+            tone,
+        ),
+        Line::of(
+            format!("controllers at {}, epoch {}{counts}", leader.name, now.epoch),
+            Style::Plain,
+        ),
     ];
     if !busy.is_empty() {
-        let titles = format!("  {:<48}{:>9}{:>11}{:>9}", "CONTROLLER", "WAITING", "IN FLIGHT", "FAILING");
+        let titles =
+            format!("  {:<48}{:>9}{:>11}{:>9}", "CONTROLLER", "WAITING", "IN FLIGHT", "FAILING");
         lines.push(Line::of(titles, Style::Faint));
     }
     for queue in busy.iter().take(CONTROLLER_ROWS_MAX) {
         let tone = if queue.failing > 0 { Style::Bad } else { Style::Plain };
-        let text = format!("  {:<48}{:>9}{:>11}{:>9}", queue.name, queue.ready, queue.in_flight, queue.failing);
+        let text = format!(
+            "  {:<48}{:>9}{:>11}{:>9}",
+            queue.name, queue.ready, queue.in_flight, queue.failing
+        );
         lines.push(Line::of(text, tone));
     }
     lines
@@ -254,7 +297,10 @@ mod tests {
 
     fn screen(members: Vec<MemberReport>) -> String {
         let cluster = ClusterReport { asked: 2, members, ..ClusterReport::default() };
-        lines(&cluster, NodeCounts { ready: 4, all: 5 }).iter().map(|line| line.plain() + "\n").collect()
+        lines(&cluster, NodeCounts { ready: 4, all: 5 })
+            .iter()
+            .map(|line| line.plain() + "\n")
+            .collect()
     }
 
     #[test]
@@ -277,10 +323,22 @@ mod tests {
             ..trireme_backup::BackupReport::default()
         };
         let (lag, backups) = ([(2, 12)].into(), Some(backups));
-        let leader = MasterReport { leads: true, lag, manager: Some(manager), backups, revision: 400, ..report(1) };
-        let leader =
-            MasterReport { history_bytes: 3 << 20, history_budget_bytes: 2 << 30, history_age_s: 90_000, ..leader };
-        let screen = screen(vec![member(1, Some(leader)), member(2, Some(report(2))), member(3, None)]);
+        let leader = MasterReport {
+            leads: true,
+            lag,
+            manager: Some(manager),
+            backups,
+            revision: 400,
+            ..report(1)
+        };
+        let leader = MasterReport {
+            history_bytes: 3 << 20,
+            history_budget_bytes: 2 << 30,
+            history_age_s: 90_000,
+            ..leader
+        };
+        let screen =
+            screen(vec![member(1, Some(leader)), member(2, Some(report(2))), member(3, None)]);
         let check = |words: &[&str]| {
             let fits = |line: &str| words.iter().all(|word| line.contains(word));
             assert!(screen.lines().any(fits), "no line holds {words:?}:\n{screen}");
@@ -292,17 +350,29 @@ mod tests {
         check(&["m3", "gone: does not answer"]);
         check(&["history", "3 of 2048 MiB", "25 h"]);
         check(&["7 fit nowhere"]);
-        check(&["backups", "last at 2026-11-27T23:53:21Z, 3 kept in s3://b/", "failing: AccessDenied"]);
+        check(&[
+            "backups",
+            "last at 2026-11-27T23:53:21Z, 3 kept in s3://b/",
+            "failing: AccessDenied",
+        ]);
         check(&["deployment-controller", "2"]);
     }
 
     #[test]
     fn only_the_busiest_controllers_are_listed() {
-        let queues = (0..60).map(|ready| QueueReport { name: format!("c{ready}"), ready, ..QueueReport::default() });
+        let queues = (0..60).map(|ready| QueueReport {
+            name: format!("c{ready}"),
+            ready,
+            ..QueueReport::default()
+        });
         let manager = ManagerReport { controllers: queues.collect(), ..ManagerReport::default() };
-        let screen = screen(vec![member(1, Some(MasterReport { leads: true, manager: Some(manager), ..report(1) }))]);
+        let screen = screen(vec![member(
+            1,
+            Some(MasterReport { leads: true, manager: Some(manager), ..report(1) }),
+        )]);
         assert!(screen.contains("59 busy   1 idle"), "{screen}");
-        let listed: Vec<_> = screen.lines().filter_map(|line| line.strip_prefix("  c")?.split(' ').next()).collect();
+        let listed: Vec<_> =
+            screen.lines().filter_map(|line| line.strip_prefix("  c")?.split(' ').next()).collect();
         assert_eq!(listed, ["59", "58", "57", "56", "55"]);
     }
 

@@ -32,7 +32,8 @@ pub(crate) struct InitialCluster {
 impl InitialCluster {
     pub(super) fn read(flags: &mut Flags) -> Result<Self> {
         let name: String = flags.take("name")?.unwrap_or_else(|| "default".to_owned());
-        let token: String = flags.take("initial-cluster-token")?.unwrap_or_else(|| "etcd-cluster".to_owned());
+        let token: String =
+            flags.take("initial-cluster-token")?.unwrap_or_else(|| "etcd-cluster".to_owned());
         let mut own = Url::take(flags, "initial-advertise-peer-urls", None)?;
         let is_advertised = !own.is_empty();
         if !is_advertised {
@@ -41,17 +42,23 @@ impl InitialCluster {
         let peer_url = own[0].clone();
         let mut named: BTreeMap<String, BTreeSet<Url>> = BTreeMap::new();
         for item in flags.take_list("initial-cluster") {
-            let (name, url) =
-                item.split_once('=').with_context(|| format!("--initial-cluster: {item:?} is not NAME=URL"))?;
+            let (name, url) = item
+                .split_once('=')
+                .with_context(|| format!("--initial-cluster: {item:?} is not NAME=URL"))?;
             let url = Url::parse(url).context("--initial-cluster")?;
-            ensure!(named.values().all(|urls| !urls.contains(&url)), "--initial-cluster has {url} twice");
+            ensure!(
+                named.values().all(|urls| !urls.contains(&url)),
+                "--initial-cluster has {url} twice"
+            );
             named.entry(name.trim().to_owned()).or_default().insert(url);
         }
         if named.is_empty() {
             named.insert(name.clone(), own.into_iter().collect());
         }
         let member = |(name, urls): (String, BTreeSet<Url>)| Member {
-            id: short_hash((urls.iter().map(Url::to_string).collect::<String>() + &token).as_bytes()),
+            id: short_hash(
+                (urls.iter().map(Url::to_string).collect::<String>() + &token).as_bytes(),
+            ),
             name,
             peer_address: urls.into_iter().next().map(|url| url.address).unwrap_or_default(),
             voter: true,
@@ -62,15 +69,21 @@ impl InitialCluster {
             Some("existing") => false,
             Some(other) => bail!("--initial-cluster-state must be new or existing, not {other:?}"),
         };
-        Ok(Self { name, peer_url, is_advertised, members: named.into_iter().map(member).collect(), is_new })
+        Ok(Self {
+            name,
+            peer_url,
+            is_advertised,
+            members: named.into_iter().map(member).collect(),
+            is_new,
+        })
     }
 
     /// As in etcd, a member with data needs no `--initial-*` flag. Without a saved URL, peers speak the scheme that it listens with.
     pub(super) fn load_peer_url(&mut self, data_dir: &Path, listener: &Url) {
         let has_data = ["member", "trireme"].iter().any(|name| data_dir.join(name).exists());
         if has_data && !self.is_advertised {
-            self.peer_url =
-                saved_peer_url(data_dir).unwrap_or_else(|| Url { address: self.peer_url.address.clone(), ..*listener });
+            self.peer_url = saved_peer_url(data_dir)
+                .unwrap_or_else(|| Url { address: self.peer_url.address.clone(), ..*listener });
         }
     }
 
@@ -78,8 +91,10 @@ impl InitialCluster {
     pub(crate) fn save_peer_url(&self, data_dir: &Path) {
         if self.is_advertised
             && saved_peer_url(data_dir).as_ref() != Some(&self.peer_url)
-            && let Err(error) =
-                trireme_pki::write_private(&data_dir.join(PEER_URL_FILE), self.peer_url.to_string().as_bytes())
+            && let Err(error) = trireme_pki::write_private(
+                &data_dir.join(PEER_URL_FILE),
+                self.peer_url.to_string().as_bytes(),
+            )
         {
             tracing::warn!("{error:#}: keep --initial-advertise-peer-urls for the next start");
         }
@@ -125,7 +140,9 @@ pub(crate) fn founded_id(cluster_id: &str) -> Option<u64> {
 
 /// The hash of etcd's ids.
 pub(crate) fn short_hash(bytes: &[u8]) -> u64 {
-    u64::from_be_bytes(*digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref().first_chunk().expect("20 bytes"))
+    u64::from_be_bytes(
+        *digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref().first_chunk().expect("20 bytes"),
+    )
 }
 
 #[cfg(test)]

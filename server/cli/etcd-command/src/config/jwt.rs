@@ -22,10 +22,15 @@ pub(super) fn configure(value: &str, settings: &mut Settings) -> Result<()> {
         Some("jwt") => {}
         _ => bail!("expected simple or jwt"),
     }
-    let options: BTreeMap<&str, &str> =
-        parts.map(|part| part.split_once('=')).collect::<Option<_>>().context("expected NAME=VALUE")?;
+    let options: BTreeMap<&str, &str> = parts
+        .map(|part| part.split_once('='))
+        .collect::<Option<_>>()
+        .context("expected NAME=VALUE")?;
     let read = |name: &str| {
-        options.get(name).map(|path| std::fs::read(path).with_context(|| format!("reading {path}"))).transpose()
+        options
+            .get(name)
+            .map(|path| std::fs::read(path).with_context(|| format!("reading {path}")))
+            .transpose()
     };
     let algorithm = options.get("sign-method").context("sign-method is missing")?;
     settings.token_ttl = options
@@ -63,26 +68,42 @@ impl Keys {
             "PS256" => Method::Rsa(&sig::RSA_PSS_SHA256, &sig::RSA_PSS_2048_8192_SHA256),
             "PS384" => Method::Rsa(&sig::RSA_PSS_SHA384, &sig::RSA_PSS_2048_8192_SHA384),
             "PS512" => Method::Rsa(&sig::RSA_PSS_SHA512, &sig::RSA_PSS_2048_8192_SHA512),
-            "ES256" => Method::Ecdsa(&sig::ECDSA_P256_SHA256_FIXED_SIGNING, &sig::ECDSA_P256_SHA256_FIXED),
-            "ES384" => Method::Ecdsa(&sig::ECDSA_P384_SHA384_FIXED_SIGNING, &sig::ECDSA_P384_SHA384_FIXED),
+            "ES256" => {
+                Method::Ecdsa(&sig::ECDSA_P256_SHA256_FIXED_SIGNING, &sig::ECDSA_P256_SHA256_FIXED)
+            }
+            "ES384" => {
+                Method::Ecdsa(&sig::ECDSA_P384_SHA384_FIXED_SIGNING, &sig::ECDSA_P384_SHA384_FIXED)
+            }
             "EdDSA" => Method::Ed25519,
-            _ => bail!("sign-method {algorithm:?} is not supported: use RS*, PS*, HS*, ES256, ES384 or EdDSA"),
+            _ => bail!(
+                "sign-method {algorithm:?} is not supported: use RS*, PS*, HS*, ES256, ES384 or EdDSA"
+            ),
         };
-        let mut keys = Self { algorithm: algorithm.to_owned(), method, private: Vec::new(), public: Vec::new() };
+        let mut keys = Self {
+            algorithm: algorithm.to_owned(),
+            method,
+            private: Vec::new(),
+            public: Vec::new(),
+        };
         if matches!(keys.method, Method::Hmac(_)) {
-            keys.private = private.filter(|secret| !secret.is_empty()).context("priv-key is missing or empty")?;
+            keys.private = private
+                .filter(|secret| !secret.is_empty())
+                .context("priv-key is missing or empty")?;
             return Ok(keys);
         }
         if let Some(pem) = private {
-            let pair = trireme_pki::key_formats::key_pair(&String::from_utf8_lossy(&pem)).context("priv-key")?;
+            let pair = trireme_pki::key_formats::key_pair(&String::from_utf8_lossy(&pem))
+                .context("priv-key")?;
             keys.private = pair.serialize_der();
             keys.public = pair.public_key_raw().to_vec();
         }
         if let Some(pem) = public {
-            keys.public = public_key(&pem).context("pub-key must be a public key or a certificate in PEM")?;
+            keys.public =
+                public_key(&pem).context("pub-key must be a public key or a certificate in PEM")?;
         }
         ensure!(!keys.public.is_empty(), "pub-key or priv-key is required");
-        let is_pair = keys.private.is_empty() || keys.sign(b"").is_some_and(|signature| keys.verify(b"", &signature));
+        let is_pair = keys.private.is_empty()
+            || keys.sign(b"").is_some_and(|signature| keys.verify(b"", &signature));
         ensure!(is_pair, "priv-key, pub-key and sign-method do not match");
         Ok(keys)
     }
@@ -93,7 +114,9 @@ fn public_key(pem: &[u8]) -> Option<Vec<u8>> {
     Some(match block.label.as_str() {
         "CERTIFICATE" => block.parse_x509().ok()?.public_key().subject_public_key.data.to_vec(),
         "RSA PUBLIC KEY" => block.contents.clone(),
-        _ => SubjectPublicKeyInfo::from_der(&block.contents).ok()?.1.subject_public_key.data.to_vec(),
+        _ => {
+            SubjectPublicKeyInfo::from_der(&block.contents).ok()?.1.subject_public_key.data.to_vec()
+        }
     })
 }
 
@@ -105,7 +128,9 @@ impl JwtKeys for Keys {
     fn sign(&self, message: &[u8]) -> Option<Vec<u8>> {
         let random = SystemRandom::new();
         Some(match self.method {
-            Method::Hmac(hash) => hmac::sign(&hmac::Key::new(hash, &self.private), message).as_ref().to_vec(),
+            Method::Hmac(hash) => {
+                hmac::sign(&hmac::Key::new(hash, &self.private), message).as_ref().to_vec()
+            }
             Method::Rsa(padding, _) => {
                 let key = sig::RsaKeyPair::from_pkcs8(&self.private).ok()?;
                 let mut signature = vec![0; key.public().modulus_len()];
@@ -116,16 +141,19 @@ impl JwtKeys for Keys {
                 let key = sig::EcdsaKeyPair::from_pkcs8(curve, &self.private, &random).ok()?;
                 key.sign(&random, message).ok()?.as_ref().to_vec()
             }
-            Method::Ed25519 => {
-                sig::Ed25519KeyPair::from_pkcs8_maybe_unchecked(&self.private).ok()?.sign(message).as_ref().to_vec()
-            }
+            Method::Ed25519 => sig::Ed25519KeyPair::from_pkcs8_maybe_unchecked(&self.private)
+                .ok()?
+                .sign(message)
+                .as_ref()
+                .to_vec(),
         })
     }
 
     fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
         let algorithm = match self.method {
             Method::Hmac(hash) => {
-                return hmac::verify(&hmac::Key::new(hash, &self.private), message, signature).is_ok();
+                return hmac::verify(&hmac::Key::new(hash, &self.private), message, signature)
+                    .is_ok();
             }
             Method::Rsa(_, algorithm) | Method::Ecdsa(_, algorithm) => algorithm,
             Method::Ed25519 => &sig::ED25519,
@@ -140,9 +168,14 @@ mod tests {
 
     #[test]
     fn a_public_key_verifies_and_cannot_sign() {
-        for (name, algorithm) in [("ES256", &rcgen::PKCS_ECDSA_P256_SHA256), ("EdDSA", &rcgen::PKCS_ED25519)] {
+        for (name, algorithm) in
+            [("ES256", &rcgen::PKCS_ECDSA_P256_SHA256), ("EdDSA", &rcgen::PKCS_ED25519)]
+        {
             let pair = rcgen::KeyPair::generate_for(algorithm).unwrap();
-            let signature = Keys::new(name, Some(pair.serialize_pem().into()), None).unwrap().sign(b"claims").unwrap();
+            let signature = Keys::new(name, Some(pair.serialize_pem().into()), None)
+                .unwrap()
+                .sign(b"claims")
+                .unwrap();
             let verifier = Keys::new(name, None, Some(pair.public_key_pem().into())).unwrap();
             assert!(verifier.verify(b"claims", &signature));
             assert!(!verifier.verify(b"others", &signature));

@@ -64,21 +64,24 @@ impl Config {
     pub(crate) fn read(mut given: Flags, warnings: &mut Vec<String>) -> Result<Self> {
         let flags = &mut given;
         let mut cluster = InitialCluster::read(flags)?;
-        let data_dir: PathBuf = flags.take("data-dir")?.unwrap_or_else(|| format!("{}.etcd", cluster.name).into());
+        let data_dir: PathBuf =
+            flags.take("data-dir")?.unwrap_or_else(|| format!("{}.etcd", cluster.name).into());
         let mut listen_clients = Url::take(flags, "listen-client-urls", Some(DEFAULT_CLIENT_URL))?;
         listen_clients.extend(Url::take(flags, "listen-client-http-urls", None)?);
         check_shared_ports(&listen_clients)?;
         let listen_peers = Url::take(flags, "listen-peer-urls", Some(DEFAULT_PEER_URL))?;
         cluster.load_peer_url(&data_dir, &listen_peers[0]);
-        let advertised = Url::take(flags, "advertise-client-urls", Some(&listen_clients[0].to_string()))?;
+        let advertised =
+            Url::take(flags, "advertise-client-urls", Some(&listen_clients[0].to_string()))?;
         let protocols = Protocols::read(flags)?;
         let (compaction, kept_revisions) = compaction(flags, warnings)?;
         let enables_v2 = flags.take_bool("enable-v2")? == Some(true);
         if enables_v2 {
             warnings.push("--enable-v2 has no effect: Trireme serves only the v3 API".to_owned());
         }
-        let budget =
-            flags.take::<String>("memory-budget")?.map(|text| trireme_master::etcd_member::budget_bytes(&text));
+        let budget = flags
+            .take::<String>("memory-budget")?
+            .map(|text| trireme_master::etcd_member::budget_bytes(&text));
 
         Ok(Self {
             wal_dir: flags.take("wal-dir")?.unwrap_or_else(|| data_dir.join("member/wal")),
@@ -86,10 +89,13 @@ impl Config {
             advertised_clients: advertised.iter().map(Url::to_string).collect::<Vec<_>>().join(","),
             client_tls: TlsFlags::read(flags, "client", &advertised, protocols.clone(), &data_dir)?,
             peer_tls: TlsFlags::read(flags, "peer", &listen_peers, protocols, &data_dir)?,
-            verifies_peer_addresses: flags.take_bool("peer-skip-client-san-verification")? != Some(true),
+            verifies_peer_addresses: flags.take_bool("peer-skip-client-san-verification")?
+                != Some(true),
             api: api_settings(flags, cluster.peer_url.scheme(), warnings)?,
             timing: timing(flags, warnings)?,
-            memory_budget_bytes: budget.transpose().map_err(|why| anyhow!("--memory-budget: {why}"))?,
+            memory_budget_bytes: budget
+                .transpose()
+                .map_err(|why| anyhow!("--memory-budget: {why}"))?,
             enables_v2,
             forces_new_cluster: flags.take_bool("force-new-cluster")? == Some(true),
             skips_syncs: flags.take_bool("unsafe-no-fsync")? == Some(true),
@@ -114,7 +120,10 @@ impl Config {
 fn check_shared_ports(urls: &[Url]) -> Result<()> {
     for url in urls.iter().filter(|url| url.is_tls && !url.address.ends_with(":0")) {
         let plain = Url { is_tls: false, ..url.clone() };
-        ensure!(!urls.contains(&plain), "{plain} and {url} cannot share a port: remove one, or give it another port");
+        ensure!(
+            !urls.contains(&plain),
+            "{plain} and {url} cannot share a port: remove one, or give it another port"
+        );
     }
     Ok(())
 }
@@ -138,8 +147,12 @@ fn timing(flags: &mut Flags, warnings: &mut Vec<String>) -> Result<Timing> {
     let default = Timing::default();
     let heartbeat = take_clamped(flags, "heartbeat-interval", HEARTBEAT_MS, warnings)?
         .map_or(default.heartbeat, Duration::from_millis);
-    let election_ms =
-        take_clamped(flags, "election-timeout", heartbeat.as_millis() as u64 * 3..=ELECTION_MS_MAX, warnings)?;
+    let election_ms = take_clamped(
+        flags,
+        "election-timeout",
+        heartbeat.as_millis() as u64 * 3..=ELECTION_MS_MAX,
+        warnings,
+    )?;
     Ok(Timing { heartbeat, election: election_ms.map(Duration::from_millis), ..default })
 }
 
@@ -154,26 +167,46 @@ fn log_filter(flags: &mut Flags) -> Result<String> {
     .to_owned())
 }
 
-fn api_settings(flags: &mut Flags, peer_scheme: &'static str, warnings: &mut Vec<String>) -> Result<Settings> {
+fn api_settings(
+    flags: &mut Flags,
+    peer_scheme: &'static str,
+    warnings: &mut Vec<String>,
+) -> Result<Settings> {
     let default = Settings::default();
     let mut settings = Settings {
         peer_scheme,
         checks_reconfig: flags.take_bool("strict-reconfig-check")? != Some(false),
-        streams_max: flags.take("max-concurrent-streams")?.filter(|count| *count > 0).unwrap_or(default.streams_max),
-        request_bytes_max: take_clamped(flags, "max-request-bytes", 0..=REQUEST_BYTES_MAX, warnings)?
-            .map_or(default.request_bytes_max, |bytes| bytes as usize),
+        streams_max: flags
+            .take("max-concurrent-streams")?
+            .filter(|count| *count > 0)
+            .unwrap_or(default.streams_max),
+        request_bytes_max: take_clamped(
+            flags,
+            "max-request-bytes",
+            0..=REQUEST_BYTES_MAX,
+            warnings,
+        )?
+        .map_or(default.request_bytes_max, |bytes| bytes as usize),
         txn_ops_max: flags.take("max-txn-ops")?.unwrap_or(default.txn_ops_max),
-        quota_bytes: flags.take::<i64>("quota-backend-bytes")?.filter(|bytes| *bytes > 0).map(i64::cast_unsigned),
-        token_ttl: Duration::from_secs(flags.take("auth-token-ttl")?.filter(|ttl_s| *ttl_s > 0).unwrap_or(TOKEN_TTL_S)),
+        quota_bytes: flags
+            .take::<i64>("quota-backend-bytes")?
+            .filter(|bytes| *bytes > 0)
+            .map(i64::cast_unsigned),
+        token_ttl: Duration::from_secs(
+            flags.take("auth-token-ttl")?.filter(|ttl_s| *ttl_s > 0).unwrap_or(TOKEN_TTL_S),
+        ),
         // As in etcd, a cost that bcrypt does not have means the default.
-        bcrypt_cost: flags.take("bcrypt-cost")?.filter(|cost| (4..=31).contains(cost)).unwrap_or(default.bcrypt_cost),
+        bcrypt_cost: flags
+            .take("bcrypt-cost")?
+            .filter(|cost| (4..=31).contains(cost))
+            .unwrap_or(default.bcrypt_cost),
         has_gateway: flags.take_bool("enable-grpc-gateway")? != Some(false),
         times_calls: flags.take::<String>("metrics")?.is_some_and(|detail| detail == "extensive"),
         ..default
     };
     if let Some(text) = flags.take::<String>("watch-progress-notify-interval")? {
-        let interval =
-            api_duration::flag::duration(&text).map_err(|why| anyhow!("--watch-progress-notify-interval: {why}"))?;
+        let interval = api_duration::flag::duration(&text)
+            .map_err(|why| anyhow!("--watch-progress-notify-interval: {why}"))?;
         if !interval.is_zero() {
             settings.progress_interval = interval.max(PROGRESS_INTERVAL_MIN);
         }
@@ -186,7 +219,8 @@ fn api_settings(flags: &mut Flags, peer_scheme: &'static str, warnings: &mut Vec
 
 /// The compaction by age, and the number of revisions to keep.
 fn compaction(flags: &mut Flags, warnings: &mut Vec<String>) -> Result<(Compaction, Option<u64>)> {
-    let retention: String = flags.take("auto-compaction-retention")?.unwrap_or_else(|| "0".to_owned());
+    let retention: String =
+        flags.take("auto-compaction-retention")?.unwrap_or_else(|| "0".to_owned());
     let by_age = |keep: Duration| Compaction { every: keep.min(COMPACTION_INTERVAL_MAX), keep };
     match flags.take::<String>("auto-compaction-mode")?.as_deref() {
         None | Some("periodic") => {
@@ -196,15 +230,19 @@ fn compaction(flags: &mut Flags, warnings: &mut Vec<String>) -> Result<(Compacti
             Ok((by_age(keep), None))
         }
         // etcd takes a duration's nanoseconds for the number of revisions.
-        Some("revision") if retention.parse::<u64>().is_err() && api_duration::flag::duration(&retention).is_ok() => {
+        Some("revision")
+            if retention.parse::<u64>().is_err()
+                && api_duration::flag::duration(&retention).is_ok() =>
+        {
             warnings.push(format!(
                 "--auto-compaction-retention={retention} is no number of revisions: nothing is compacted"
             ));
             Ok((by_age(Duration::ZERO), None))
         }
         Some("revision") => {
-            let revisions: u64 =
-                retention.parse().context("--auto-compaction-retention must be a number of revisions")?;
+            let revisions: u64 = retention
+                .parse()
+                .context("--auto-compaction-retention must be a number of revisions")?;
             Ok((by_age(Duration::ZERO), (revisions > 0).then_some(revisions)))
         }
         Some(other) => bail!("--auto-compaction-mode must be periodic or revision, not {other:?}"),

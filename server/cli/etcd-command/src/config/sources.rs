@@ -56,16 +56,23 @@ pub(crate) fn help() -> String {
 
 /// Parses the command line.
 pub(crate) fn command_line(words: &[OsString]) -> Result<Flags> {
-    if let Some(command @ ("grpc-proxy" | "gateway")) = words.first().and_then(|word| word.to_str()) {
-        bail!("Trireme has no `{command}`: keep etcd's binary for it, or connect clients to the members");
+    if let Some(command @ ("grpc-proxy" | "gateway")) = words.first().and_then(|word| word.to_str())
+    {
+        bail!(
+            "Trireme has no `{command}`: keep etcd's binary for it, or connect clients to the members"
+        );
     }
     let mut joined: Vec<OsString> = Vec::new();
     for word in words {
         // Alone, neither an empty word nor a negative number is read as a value.
-        let is_value = word.to_str().is_some_and(|word| word.is_empty() || word.parse::<i64>().is_ok());
+        let is_value =
+            word.to_str().is_some_and(|word| word.is_empty() || word.parse::<i64>().is_ok());
         match joined.last_mut() {
             Some(flag)
-                if is_value && flag.to_str().is_some_and(|flag| flag.starts_with('-') && !flag.contains('=')) =>
+                if is_value
+                    && flag
+                        .to_str()
+                        .is_some_and(|flag| flag.starts_with('-') && !flag.contains('=')) =>
             {
                 flag.push("=");
                 flag.push(word);
@@ -85,17 +92,25 @@ pub(crate) struct Sources {
 
 impl Sources {
     /// As in etcd, a configuration file replaces flags and variables. A flag replaces its variable.
-    pub(crate) fn merge(mut line: Flags, environment: impl Iterator<Item = (OsString, OsString)>) -> Result<Self> {
+    pub(crate) fn merge(
+        mut line: Flags,
+        environment: impl Iterator<Item = (OsString, OsString)>,
+    ) -> Result<Self> {
         let mut merged = Self::default();
         let mut variables = Flags::default();
         for (variable, value) in environment {
             if variable == "TRIREME_MEMORY_BUDGET" {
                 merged.flags.push("memory-budget", &value.to_string_lossy());
             }
-            let name =
-                variable.to_string_lossy().strip_prefix("ETCD_").map(|name| name.to_lowercase().replace('_', "-"));
+            let name = variable
+                .to_string_lossy()
+                .strip_prefix("ETCD_")
+                .map(|name| name.to_lowercase().replace('_', "-"));
             if let Some(name) = name.filter(|name| !line.has(name)) {
-                variables.push(&name, value.to_str().with_context(|| format!("{variable:?} is not UTF-8"))?);
+                variables.push(
+                    &name,
+                    value.to_str().with_context(|| format!("{variable:?} is not UTF-8"))?,
+                );
             }
         }
         if let Some(budget) = line.take::<String>("memory-budget")? {
@@ -103,17 +118,21 @@ impl Sources {
         }
         if let Some(path) = line.take::<String>("config-file")?.or(variables.take("config-file")?) {
             for (name, _) in line.into_rest().into_iter().chain(variables.into_rest()) {
-                merged.warnings.push(format!("--{name} and its variable are ignored beside a configuration file"));
+                merged.warnings.push(format!(
+                    "--{name} and its variable are ignored beside a configuration file"
+                ));
             }
-            let read = std::fs::read(&path).map_err(Into::into).and_then(|text| merged.add_file(&text));
+            let read =
+                std::fs::read(&path).map_err(Into::into).and_then(|text| merged.add_file(&text));
             read.with_context(|| format!("reading {path}"))?;
             return Ok(merged);
         }
         for (name, value) in variables.into_rest() {
             if !merged.add(&name, &value)? {
-                merged
-                    .warnings
-                    .push(format!("unrecognized environment variable ETCD_{}", name.to_uppercase().replace('-', "_")));
+                merged.warnings.push(format!(
+                    "unrecognized environment variable ETCD_{}",
+                    name.to_uppercase().replace('-', "_")
+                ));
             }
         }
         for (name, value) in line.into_rest() {
@@ -126,7 +145,10 @@ impl Sources {
     fn add(&mut self, name: &str, value: &str) -> Result<bool> {
         let stable_name = name.trim_start_matches("experimental-");
         if let Some((_, harmless, advice)) = REFUSED.iter().find(|(refused, ..)| *refused == name) {
-            ensure!(value.is_empty() || value.eq_ignore_ascii_case(harmless), "--{name} is not supported: {advice}");
+            ensure!(
+                value.is_empty() || value.eq_ignore_ascii_case(harmless),
+                "--{name} is not supported: {advice}"
+            );
         } else if name == "enable-v2" || SUPPORTED.split(' ').any(|known| known == stable_name) {
             // The last value counts, also of a list.
             self.flags.take_list(stable_name);
@@ -151,7 +173,10 @@ impl Sources {
             match value {
                 // etcd also reads the names of its Go fields, and these can restrict certificates.
                 _ if matches!(&*key, "clienttlsinfo" | "peertlsinfo" | "hostwhitelist") => {
-                    bail!("{key} is not supported: use {}, or flags", SECURITY_SECTIONS.join(" and "));
+                    bail!(
+                        "{key} is not supported: use {}, or flags",
+                        SECURITY_SECTIONS.join(" and ")
+                    );
                 }
                 _ if key.ends_with("peer-skip-client-san-verification") => {
                     self.warnings.push(format!(
@@ -175,7 +200,9 @@ impl Sources {
             Value::Null => return Ok(()),
             Value::Bool(false) if name == "proxy" => return Ok(()),
             Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(","),
-            Value::Number(nanoseconds) if name.ends_with("notify-interval") => format!("{nanoseconds}ns"),
+            Value::Number(nanoseconds) if name.ends_with("notify-interval") => {
+                format!("{nanoseconds}ns")
+            }
             _ if name.ends_with("-transport-security") => bail!("{name} must be a mapping"),
             value => text(value),
         };
@@ -190,7 +217,10 @@ impl Sources {
 fn fold_case(mapping: Map<String, Value>) -> Result<BTreeMap<String, Value>> {
     let mut folded = BTreeMap::new();
     for (key, value) in mapping {
-        ensure!(folded.insert(key.to_uppercase().to_lowercase(), value).is_none(), "{key} is set twice");
+        ensure!(
+            folded.insert(key.to_uppercase().to_lowercase(), value).is_none(),
+            "{key} is set twice"
+        );
     }
     Ok(folded)
 }
@@ -209,24 +239,33 @@ mod tests {
     use super::*;
 
     fn text(sources: Sources) -> String {
-        let flags = sources.flags.into_rest().into_iter().map(|(name, value)| format!("{name}={value}"));
+        let flags =
+            sources.flags.into_rest().into_iter().map(|(name, value)| format!("{name}={value}"));
         flags.chain(sources.warnings).collect::<Vec<_>>().join("; ")
     }
 
     #[test]
     fn flags_are_taken_ignored_or_refused() {
         for (line, expected) in [
-            ("--wal-dir  --quota-backend-bytes -1", "name=variable; wal-dir=; quota-backend-bytes=-1"),
+            (
+                "--wal-dir  --quota-backend-bytes -1",
+                "name=variable; wal-dir=; quota-backend-bytes=-1",
+            ),
             (
                 "--name flag --snapshot-count=5 --enable-v2=false",
                 "name=flag; enable-v2=false; --snapshot-count has no effect in Trireme",
             ),
-            ("--experimental-watch-progress-notify-interval=5s", "name=variable; watch-progress-notify-interval=5s"),
+            (
+                "--experimental-watch-progress-notify-interval=5s",
+                "name=variable; watch-progress-notify-interval=5s",
+            ),
             ("--host-whitelist=a", "--host-whitelist is not supported: use TLS or passwords"),
             ("--client-cert-atuh", "flag provided but not defined: -client-cert-atuh"),
         ] {
-            let flags = command_line(&line.split(' ').map(OsString::from).collect::<Vec<_>>()).unwrap();
-            let merged = Sources::merge(flags, [("ETCD_NAME".into(), "variable".into())].into_iter());
+            let flags =
+                command_line(&line.split(' ').map(OsString::from).collect::<Vec<_>>()).unwrap();
+            let merged =
+                Sources::merge(flags, [("ETCD_NAME".into(), "variable".into())].into_iter());
             assert_eq!(merged.map_or_else(|error| error.to_string(), text), expected);
         }
     }
@@ -236,21 +275,35 @@ mod tests {
         let mut sources = Sources::default();
         let file = "client-transport-security: {client-cert-auth: true}\npeer-transport-security: {allowed-cn: [a, b], key-file: k}\nwal-dir:";
         sources.add_file(file.as_bytes()).unwrap();
-        assert_eq!(text(sources), "client-cert-auth=true; peer-cert-allowed-cn=a,b; peer-key-file=k");
+        assert_eq!(
+            text(sources),
+            "client-cert-auth=true; peer-cert-allowed-cn=a,b; peer-key-file=k"
+        );
     }
 
     #[test]
     fn a_file_that_is_closed_in_etcd_is_closed() {
         for (file, expected) in [
             ("Client-Transport-Security: {Trusted-CA-File: ca}", "trusted-ca-file=ca"),
-            ("client-transport-security: {trusted-ca-file: ca}\ntrusted-ca-file: ''", "trusted-ca-file=ca"),
+            (
+                "client-transport-security: {trusted-ca-file: ca}\ntrusted-ca-file: ''",
+                "trusted-ca-file=ca",
+            ),
             ("client-transport-security: {<<: {trusted-ca-file: ca}}", "trusted-ca-file=ca"),
-            ("client-transport-security: {Trusted-CA-File: ca, trusted-ca-file: ''}", "trusted-ca-file is set twice"),
+            (
+                "client-transport-security: {Trusted-CA-File: ca, trusted-ca-file: ''}",
+                "trusted-ca-file is set twice",
+            ),
             ("ClientTLSInfo: {CRLFile: revoked}", "clienttlsinfo is not supported"),
-            ("peer-skip-client-san-verification: true", "peer-skip-client-san-verification is ignored"),
+            (
+                "peer-skip-client-san-verification: true",
+                "peer-skip-client-san-verification is ignored",
+            ),
         ] {
             let mut sources = Sources::default();
-            let found = sources.add_file(file.as_bytes()).map_or_else(|error| error.to_string(), |()| text(sources));
+            let found = sources
+                .add_file(file.as_bytes())
+                .map_or_else(|error| error.to_string(), |()| text(sources));
             assert!(found.starts_with(expected), "{file}: {found}");
         }
     }

@@ -33,7 +33,9 @@ impl Protocols {
         // As in Go, the list does not restrict TLS 1.3, and ChaCha20's names may lack the hash.
         provider.cipher_suites.retain(|suite| {
             let own = format!("{:?}", suite.suite());
-            let is_listed = names.iter().any(|name| matches!(own.strip_prefix(name.trim()), Some("" | "_SHA256")));
+            let is_listed = names
+                .iter()
+                .any(|name| matches!(own.strip_prefix(name.trim()), Some("" | "_SHA256")));
             names.is_empty() || suite.tls13().is_some() || is_listed
         });
         Ok(Self { provider: Arc::new(provider), versions: [&TLS12, &TLS13][allowed].to_vec() })
@@ -79,13 +81,17 @@ impl TlsFlags {
             self_signed_hosts: None,
             ca: flags.take(&format!("{prefix}trusted-ca-file"))?,
             crl: flags.take(&format!("{side}-crl-file"))?,
-            verifies_clients: flags.take_bool(&format!("{prefix}client-cert-auth"))?.unwrap_or(false),
+            verifies_clients: flags
+                .take_bool(&format!("{prefix}client-cert-auth"))?
+                .unwrap_or(false),
             allowed_names: flags.take_list(&format!("{side}-cert-allowed-cn")),
             allowed_hosts: flags.take_list(&format!("{side}-cert-allowed-hostname")),
         };
         if flags.take_bool(&format!("{prefix}auto-tls"))? == Some(true) && tls.pair.is_none() {
-            tls.pair = Some(trireme_pki::reload::key_files(&data_dir.join("trireme-tls").join(side)));
-            tls.self_signed_hosts = Some(urls.iter().map(|url| host(&url.address).to_owned()).collect());
+            tls.pair =
+                Some(trireme_pki::reload::key_files(&data_dir.join("trireme-tls").join(side)));
+            tls.self_signed_hosts =
+                Some(urls.iter().map(|url| host(&url.address).to_owned()).collect());
         }
         Ok(tls)
     }

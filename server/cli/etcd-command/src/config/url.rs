@@ -33,7 +33,8 @@ impl Url {
             };
             Some(Self { is_unix, is_tls: scheme.ends_with('s'), address: address.to_owned() })
         };
-        parsed().with_context(|| format!("{text:?}: expected http[s]://HOST:PORT or unix[s]://PATH"))
+        parsed()
+            .with_context(|| format!("{text:?}: expected http[s]://HOST:PORT or unix[s]://PATH"))
     }
 
     /// Removes a flag with a list of URLs. They are sorted, as in etcd.
@@ -75,7 +76,8 @@ impl Url {
 fn bind_tcp(address: &str) -> io::Result<TcpListener> {
     let any = if address.starts_with(':') { "0.0.0.0" } else { "" };
     let found = format!("{any}{address}").to_socket_addrs()?;
-    let mut address = found.min_by_key(SocketAddr::is_ipv6).ok_or(io::ErrorKind::AddrNotAvailable)?;
+    let mut address =
+        found.min_by_key(SocketAddr::is_ipv6).ok_or(io::ErrorKind::AddrNotAvailable)?;
     let socket = match TcpSocket::new_v6() {
         Ok(socket) if address.ip().is_unspecified() => {
             rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
@@ -93,7 +95,8 @@ fn bind_tcp(address: &str) -> io::Result<TcpListener> {
 /// Replaces a socket that a stopped process left, and no other file.
 fn bind_unix(path: &str) -> io::Result<UnixListener> {
     if fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket())
-        && UnixStream::connect(path).is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+        && UnixStream::connect(path)
+            .is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
     {
         fs::remove_file(path)?;
     }

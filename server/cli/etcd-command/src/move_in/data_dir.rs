@@ -36,18 +36,26 @@ impl DataDir {
     /// Inspects the directory, and records it if etcd's data have left `member/`.
     pub(crate) fn open(config: Arc<Config>) -> Result<Self> {
         let root = &config.data_dir;
-        ensure!(Identity::read(root)?.is_none(), "{} has the data of `trireme server`", root.display());
+        ensure!(
+            Identity::read(root)?.is_none(),
+            "{} has the data of `trireme server`",
+            root.display()
+        );
         let store = Identity::read(&config.store_dir())?;
         let mut recorded = read_record(&root.join(RECORD))?;
         let mut new = None;
 
-        let has_only_log = source::has_log(&config) && recorded.is_none() && !config.store_dir().exists();
+        let has_only_log =
+            source::has_log(&config) && recorded.is_none() && !config.store_dir().exists();
         if root.join(DATABASE).try_exists()? || has_only_log {
             let (database, fingerprint) = source::open_database(&config)?;
             // Two restores of one snapshot are equal, so the second is known by its return to `member/`.
-            recorded.take_if(|known| known.fingerprint != fingerprint || known.progress.is_set_aside);
+            recorded
+                .take_if(|known| known.fingerprint != fingerprint || known.progress.is_set_aside);
             if store.is_some()
-                && recorded.as_ref().is_some_and(|known| may_be_restored_again(known, &database, &config))
+                && recorded
+                    .as_ref()
+                    .is_some_and(|known| may_be_restored_again(known, &database, &config))
             {
                 tracing::warn!(
                     "`member` has the snapshot that this store began with, so the store's data are kept. If you have just restored \
@@ -55,12 +63,20 @@ impl DataDir {
                 );
             }
             if recorded.is_none() {
-                let found = Source::inspect(&database, fingerprint, store.map(|store| store.cluster), &config);
-                new = Some(found.with_context(|| format!("reading etcd's data in {}", root.display()))?);
+                let found = Source::inspect(
+                    &database,
+                    fingerprint,
+                    store.map(|store| store.cluster),
+                    &config,
+                );
+                new = Some(
+                    found.with_context(|| format!("reading etcd's data in {}", root.display()))?,
+                );
             }
         } else if let Some(known) = &mut recorded {
             // Without `member/` and a store, the operator has emptied the directory.
-            let is_superseded = known.progress.is_superseded && (store.is_some() || root.join("member").exists());
+            let is_superseded =
+                known.progress.is_superseded && (store.is_some() || root.join("member").exists());
             if !known.progress.is_set_aside || known.progress.is_superseded != is_superseded {
                 known.progress.is_set_aside = true;
                 known.progress.is_superseded = is_superseded;
@@ -88,12 +104,15 @@ impl DataDir {
     }
 
     pub(crate) fn contents(&self) -> Result<Directory> {
-        let new = || self.new.as_ref().map(|new| Origin { stage: Stage::New, ..new.origin(&self.config) });
+        let new = || {
+            self.new.as_ref().map(|new| Origin { stage: Stage::New, ..new.origin(&self.config) })
+        };
         Ok(Directory {
             store: self.store()?,
             origin: self.source().map(|source| source.origin(&self.config)).or_else(new),
             has_member_dir: self.path("member").try_exists()?,
-            has_lost_store: fs::read_link(self.path("member/snap")).is_ok_and(|target| target == Path::new(DANGLING))
+            has_lost_store: fs::read_link(self.path("member/snap"))
+                .is_ok_and(|target| target == Path::new(DANGLING))
                 && !self.config.store_dir().join("log").try_exists()?,
             has_record: self.path(RECORD).try_exists()?,
         })
@@ -101,7 +120,8 @@ impl DataDir {
 
     /// Changes the record. Peers learn of the change once it is durable.
     pub(crate) fn record(&self, change: impl FnOnce(&mut Progress)) -> Result<Source> {
-        let mut source = self.source().or_else(|| self.new.clone()).context("there are no etcd data")?;
+        let mut source =
+            self.source().or_else(|| self.new.clone()).context("there are no etcd data")?;
         change(&mut source.progress);
         write_record(&self.config.data_dir, &source)?;
         *self.recorded.lock() = Some(source.clone());
@@ -140,8 +160,9 @@ impl DataDir {
 
     /// Whether none of these members needs the files in `member/`.
     pub(crate) fn may_close_to_etcd(&self, members: &[ListedMember]) -> bool {
-        self.source()
-            .is_none_or(|source| source.progress.is_set_aside || source.origin(&self.config).may_set_aside(members))
+        self.source().is_none_or(|source| {
+            source.progress.is_set_aside || source.origin(&self.config).may_set_aside(members)
+        })
     }
 
     /// Sets etcd's data aside, and leaves a `member/` that etcd refuses. The store is safe without that, so a failure is a warning.
@@ -192,8 +213,12 @@ impl DataDir {
 
     /// The path with this name, or else with the first free number after it.
     fn unused_path(&self, name: &str) -> PathBuf {
-        let names = [name.to_owned()].into_iter().chain((2_u64..).map(|number| format!("{name}-{number}")));
-        names.map(|name| self.path(&name)).find(|path| path.symlink_metadata().is_err()).expect("an endless list")
+        let names =
+            [name.to_owned()].into_iter().chain((2_u64..).map(|number| format!("{name}-{number}")));
+        names
+            .map(|name| self.path(&name))
+            .find(|path| path.symlink_metadata().is_err())
+            .expect("an endless list")
     }
 }
 
@@ -210,8 +235,12 @@ fn may_be_restored_again(known: &Source, database: &File, config: &Config) -> bo
 fn read_record(path: &Path) -> Result<Option<Source>> {
     match fs::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        text => serde_json::from_slice(&text.with_context(|| format!("reading {}", path.display()))?)
-            .with_context(|| format!("{} is damaged: move it out of the data directory", path.display())),
+        text => {
+            serde_json::from_slice(&text.with_context(|| format!("reading {}", path.display()))?)
+                .with_context(|| {
+                    format!("{} is damaged: move it out of the data directory", path.display())
+                })
+        }
     }
 }
 

@@ -47,7 +47,11 @@ impl StoredMember {
 }
 
 /// The members by id. The log continues `v2_store`, or without it the database's `rows`.
-pub(super) fn replay(rows: &[Vec<u8>], v2_store: Option<&V2Store>, wal: &Wal) -> Result<BTreeMap<u64, StoredMember>> {
+pub(super) fn replay(
+    rows: &[Vec<u8>],
+    v2_store: Option<&V2Store>,
+    wal: &Wal,
+) -> Result<BTreeMap<u64, StoredMember>> {
     let mut in_database = BTreeMap::new();
     for row in rows {
         let member: StoredMember = serde_json::from_slice(row)?;
@@ -69,14 +73,18 @@ pub(super) fn replay(rows: &[Vec<u8>], v2_store: Option<&V2Store>, wal: &Wal) ->
             continue;
         }
         let new: StoredMember = serde_json::from_slice(&member)?;
-        let is_url_taken =
-            members.iter().any(|(other, old)| *other != id && old.urls().iter().any(|url| new.urls().contains(url)));
-        let is_learner_too_many =
-            new.is_learner && !in_database.contains_key(&id) && members.values().any(|old| old.is_learner);
+        let is_url_taken = members.iter().any(|(other, old)| {
+            *other != id && old.urls().iter().any(|url| new.urls().contains(url))
+        });
+        let is_learner_too_many = new.is_learner
+            && !in_database.contains_key(&id)
+            && members.values().any(|old| old.is_learner);
         match (kind, members.get_mut(&id)) {
             (ADD, Some(old)) if new.is_promote => old.is_learner = false,
             (UPDATE, Some(old)) if !is_url_taken => old.urls = new.urls,
-            (ADD | ADD_LEARNER, None) if !new.is_promote && !is_url_taken && !is_learner_too_many => {
+            (ADD | ADD_LEARNER, None)
+                if !new.is_promote && !is_url_taken && !is_learner_too_many =>
+            {
                 drop(members.insert(id, new))
             }
             (ADD | ADD_LEARNER | UPDATE, _) => {}
@@ -88,7 +96,8 @@ pub(super) fn replay(rows: &[Vec<u8>], v2_store: Option<&V2Store>, wal: &Wal) ->
         members.entry(id).and_modify(|member| member.name = stored.name);
     }
     let published = v2_store.into_iter().flat_map(|store| store.members("attributes"));
-    for (id, json) in published.chain(wal.attributes.iter().map(|(id, json)| (*id, json.as_str()))) {
+    for (id, json) in published.chain(wal.attributes.iter().map(|(id, json)| (*id, json.as_str())))
+    {
         let StoredMember { name, .. } = serde_json::from_str(json)?;
         members.entry(id).and_modify(|member| member.name = name);
     }
@@ -123,8 +132,10 @@ mod tests {
         wal.member_changes.extend(changes.map(entry));
         wal.attributes.insert(2, r#"{"name":"promoted"}"#.to_owned());
         let members = replay(&rows, Some(&V2Store::default()), &wal).unwrap();
-        let found: Vec<_> =
-            members.values().map(|member| (&*member.name, &*member.urls()[0], member.is_learner)).collect();
+        let found: Vec<_> = members
+            .values()
+            .map(|member| (&*member.name, &*member.urls()[0], member.is_learner))
+            .collect();
         assert_eq!(found, [("first", "e", false), ("promoted", "b", false)]);
     }
 }

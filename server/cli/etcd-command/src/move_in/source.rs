@@ -16,7 +16,8 @@ use crate::config::Config;
 use crate::config::cluster::short_hash;
 use crate::config::url::Url;
 
-pub(crate) const REMEDY: &str = "Start etcd again on all members, write any key, stop them with SIGTERM, and retry";
+pub(crate) const REMEDY: &str =
+    "Start etcd again on all members, write any key, stop them with SIGTERM, and retry";
 
 /// etcd's database, below the data directory.
 pub(crate) const DATABASE: &str = "member/snap/db";
@@ -89,14 +90,20 @@ impl Position {
         Origin {
             cluster_id: self.cluster_id,
             member_id: self.member_id,
-            members: self.members.iter().map(|member| (member.id, member.address.clone())).collect(),
+            members: self
+                .members
+                .iter()
+                .map(|member| (member.id, member.address.clone()))
+                .collect(),
             last: self.last,
             applied: self.applied,
             nonce: self.nonce,
             snapshot: self.snapshot,
             replaces: progress.replaces.clone(),
             vote: progress.vote,
-            plan: progress.source.map(|source| Plan { source, founders: progress.founders.clone() }),
+            plan: progress
+                .source
+                .map(|source| Plan { source, founders: progress.founders.clone() }),
             stage: match progress {
                 Progress { is_set_aside: true, .. } => Stage::SetAside,
                 Progress { is_superseded: true, .. } => Stage::Superseded,
@@ -165,7 +172,12 @@ impl Source {
         config: &Config,
     ) -> Result<Self> {
         let progress = Progress { replaces, ..Progress::default() };
-        Ok(Self { position: Position::read(database, config)?, fingerprint, token_key: rand::random(), progress })
+        Ok(Self {
+            position: Position::read(database, config)?,
+            fingerprint,
+            token_key: rand::random(),
+            progress,
+        })
     }
 
     /// With `--force-new-cluster` it has no other members.
@@ -185,15 +197,17 @@ impl Source {
             "etcd's data have changed. {REMEDY}"
         );
         // Restored members each convert their own copy, and their stores must be equal. The first login draws the key.
-        let token_key = if self.position.snapshot.is_some() { Vec::new() } else { self.token_key.to_vec() };
+        let token_key =
+            if self.position.snapshot.is_some() { Vec::new() } else { self.token_key.to_vec() };
         Ok(EtcdData { members: self.position.members.clone(), database, tail: wal.tail, token_key })
     }
 }
 
 /// Whether etcd has left a log.
 pub(crate) fn has_log(config: &Config) -> bool {
-    fs::read_dir(&config.wal_dir)
-        .is_ok_and(|files| files.flatten().any(|file| file.path().extension().is_some_and(|it| it == "wal")))
+    fs::read_dir(&config.wal_dir).is_ok_and(|files| {
+        files.flatten().any(|file| file.path().extension().is_some_and(|it| it == "wal"))
+    })
 }
 
 pub(crate) fn read_wal(config: &Config, applied: u64, members_at: u64) -> Result<Wal> {
@@ -209,7 +223,8 @@ pub(crate) fn read_wal(config: &Config, applied: u64, members_at: u64) -> Result
 pub(super) fn open_database(config: &Config) -> Result<(File, u64)> {
     let path = config.data_dir.join(DATABASE);
     let file = File::open(&path).with_context(|| format!("opening {}", path.display()))?;
-    file.try_lock_shared().with_context(|| format!("{} is in use: stop etcd first", path.display()))?;
+    file.try_lock_shared()
+        .with_context(|| format!("{} is in use: stop etcd first", path.display()))?;
     let mut first = Vec::new();
     (&file).take(FINGERPRINT_BYTES).read_to_end(&mut first)?;
     Ok((file, short_hash(&first)))
@@ -226,6 +241,9 @@ mod tests {
             "members":[{"id":2,"name":"a","address":"a:2380"}]},"fingerprint":7,
             "token_key":[8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8,8]}"#;
         let source: Source = serde_json::from_str(text).unwrap();
-        assert_eq!((source.position.last, source.fingerprint, source.token_key), ((3, 5), 7, [8; 32]));
+        assert_eq!(
+            (source.position.last, source.fingerprint, source.token_key),
+            ((3, 5), 7, [8; 32])
+        );
     }
 }

@@ -28,8 +28,13 @@ pub(crate) fn create(
     plan: &Plan,
     keyring: Arc<dyn Keyring>,
 ) -> Result<()> {
-    let voter =
-        |EtcdMember { id, name, address }| Member { id, name, peer_address: address, voter: true, ..Member::default() };
+    let voter = |EtcdMember { id, name, address }| Member {
+        id,
+        name,
+        peer_address: address,
+        voter: true,
+        ..Member::default()
+    };
     let mut members: Vec<Member> = data.members.iter().cloned().map(voter).collect();
     members.retain(|member| own.members.contains_key(&member.id));
     // A restore without flags names its one member `default`. Several members must all store the same names.
@@ -84,7 +89,10 @@ fn fill(path: &Path, data: &EtcdData, keyring: Arc<dyn Keyring>) -> Result<u64> 
     }
     let hash = state.snapshot().hash();
     ensure!(state.finish_load(Scalars { hash, ..scalars }), "the database's keys cannot be loaded");
-    batch.records.extend(server_etcd::replay(&mut state, &data.tail).map_err(|error| anyhow!("{error}. {REMEDY}"))?);
+    batch.records.extend(
+        server_etcd::replay(&mut state, &data.tail)
+            .map_err(|error| anyhow!("{error}. {REMEDY}"))?,
+    );
 
     let replayed = state.snapshot();
     batch.scalars = *replayed.scalars();

@@ -38,12 +38,19 @@ struct Header {
 
 /// The offsets of the chunks of so many bytes, each with a buffer.
 fn chunks(bytes: u64) -> impl Iterator<Item = (u64, Vec<u8>)> {
-    (0..bytes).step_by(CHUNK_BYTES as usize).map(move |at| (at, vec![0; (bytes - at).min(CHUNK_BYTES) as usize]))
+    (0..bytes)
+        .step_by(CHUNK_BYTES as usize)
+        .map(move |at| (at, vec![0; (bytes - at).min(CHUNK_BYTES) as usize]))
 }
 
-pub(crate) async fn send(source: Source, config: Arc<Config>, stream: &mut dyn PeerIo) -> Result<()> {
+pub(crate) async fn send(
+    source: Source,
+    config: Arc<Config>,
+    stream: &mut dyn PeerIo,
+) -> Result<()> {
     let nonce = source.position.nonce;
-    let EtcdData { database, tail, token_key, .. } = spawn_blocking(move || source.read(&config)).await??;
+    let EtcdData { database, tail, token_key, .. } =
+        spawn_blocking(move || source.read(&config)).await??;
     let database_bytes = database.metadata()?.len();
     let header = Header { nonce, database_bytes, token_key, tail }.encode_to_vec();
     let mut digest = Context::new(&SHA256);
@@ -53,7 +60,8 @@ pub(crate) async fn send(source: Source, config: Arc<Config>, stream: &mut dyn P
     let database = Arc::new(database);
     for (at, mut chunk) in chunks(database_bytes) {
         let database = database.clone();
-        let chunk = spawn_blocking(move || database.read_exact_at(&mut chunk, at).map(|()| chunk)).await??;
+        let chunk = spawn_blocking(move || database.read_exact_at(&mut chunk, at).map(|()| chunk))
+            .await??;
         digest.update(&chunk);
         timeout(STALL_LIMIT, stream.write_all(&chunk)).await??;
     }
@@ -61,7 +69,11 @@ pub(crate) async fn send(source: Source, config: Arc<Config>, stream: &mut dyn P
 }
 
 /// Receives the data at `position`. The database goes into a file without a name in `directory`.
-pub(crate) async fn receive(mut stream: Box<dyn PeerIo>, position: Position, directory: &Path) -> Result<EtcdData> {
+pub(crate) async fn receive(
+    mut stream: Box<dyn PeerIo>,
+    position: Position,
+    directory: &Path,
+) -> Result<EtcdData> {
     let header_bytes = timeout(STALL_LIMIT, stream.read_u64()).await??;
     let mut digest = Context::new(&SHA256);
     let mut copy = async |bytes: u64, to: &mut dyn Write| -> Result<()> {
@@ -77,7 +89,13 @@ pub(crate) async fn receive(mut stream: Box<dyn PeerIo>, position: Position, dir
     let Header { nonce, database_bytes, token_key, tail } = Header::decode(&header[..])?;
     ensure!(nonce == position.nonce, "its data have changed");
     let path = directory.join("trireme.download");
-    let mut database = File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(&path)?;
+    let mut database = File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&path)?;
     fs::remove_file(&path)?;
     copy(database_bytes, &mut database).await?;
     let mut expected = [0; SHA256_OUTPUT_LEN];

@@ -56,17 +56,26 @@ impl V2Store {
             let path = file?.path();
             files.extend(index(&path).map(|index| (index, path)));
         }
-        let Some((&index, path)) = files.range(..=last_index).next_back() else { return Ok(Self::default()) };
-        let parse =
-            || -> Result<Self> { Ok(serde_json::from_slice(&SnapFile::decode(&fs::read(path)?[..])?.snapshot.json)?) };
+        let Some((&index, path)) = files.range(..=last_index).next_back() else {
+            return Ok(Self::default());
+        };
+        let parse = || -> Result<Self> {
+            Ok(serde_json::from_slice(&SnapFile::decode(&fs::read(path)?[..])?.snapshot.json)?)
+        };
         Ok(Self { index, ..parse().with_context(|| format!("reading {}", path.display()))? })
     }
 
     /// Each member's id, and the JSON of its `raftAttributes` (peer URLs and role) or of its `attributes` (name).
     pub(super) fn members(&self, part: &'static str) -> impl Iterator<Item = (u64, &str)> {
-        let members =
-            self.root.child("0").and_then(|cluster| cluster.child("members")).into_iter().flat_map(V2Node::children);
-        members.filter_map(move |(id, member)| Some((u64::from_str_radix(id, 16).ok()?, &*member.child(part)?.value)))
+        let members = self
+            .root
+            .child("0")
+            .and_then(|cluster| cluster.child("members"))
+            .into_iter()
+            .flat_map(V2Node::children);
+        members.filter_map(move |(id, member)| {
+            Some((u64::from_str_radix(id, 16).ok()?, &*member.child(part)?.value))
+        })
     }
 
     /// Whether clients have stored keys.

@@ -17,15 +17,25 @@ impl LenientVerifier {
     /// Whether a certificate is of those kinds, and is trusted for a client. Its names are not checked.
     pub(super) fn accepts(&self, der: &CertificateDer<'_>, now: UnixTime) -> bool {
         let is_usable = |certificate: &X509Certificate<'_>| {
-            (certificate.is_ca() || certificate.version() == X509Version::V1) && is_valid_for(certificate, now)
+            (certificate.is_ca() || certificate.version() == X509Version::V1)
+                && is_valid_for(certificate, now)
         };
         let Some(leaf) = parse(der).filter(is_usable) else { return false };
         let has_issued = |ca: X509Certificate<'_>| {
             ca.subject().as_raw() == leaf.issuer().as_raw()
-                && ca.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
-                && has_signed(&ca, self.algorithms.all, leaf.tbs_certificate.as_ref(), &leaf.signature_value.data)
+                && ca
+                    .key_usage()
+                    .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
+                && has_signed(
+                    &ca,
+                    self.algorithms.all,
+                    leaf.tbs_certificate.as_ref(),
+                    &leaf.signature_value.data,
+                )
         };
-        self.trusted.iter().any(|trusted| trusted == der || parse(trusted).filter(is_usable).is_some_and(has_issued))
+        self.trusted.iter().any(|trusted| {
+            trusted == der || parse(trusted).filter(is_usable).is_some_and(has_issued)
+        })
     }
 }
 
@@ -35,7 +45,8 @@ fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
 
 fn is_valid_for(certificate: &X509Certificate<'_>, now: UnixTime) -> bool {
     let validity = certificate.validity();
-    (validity.not_before.timestamp()..=validity.not_after.timestamp()).contains(&now.as_secs().cast_signed())
+    (validity.not_before.timestamp()..=validity.not_after.timestamp())
+        .contains(&now.as_secs().cast_signed())
         && certificate.extensions().iter().all(|extension| match extension.parsed_extension() {
             ParsedExtension::ExtendedKeyUsage(usage) => usage.any || usage.client_auth,
             ParsedExtension::BasicConstraints(_)
@@ -59,7 +70,8 @@ fn has_signed(
 #[cfg(test)]
 mod tests {
     use rcgen::{
-        BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair, date_time_ymd,
+        BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa,
+        KeyPair, date_time_ymd,
     };
 
     use super::*;
@@ -74,16 +86,22 @@ mod tests {
         };
         let plain = params(|_| ());
         let expired = params(|params| params.not_after = date_time_ymd(2000, 1, 1));
-        let for_servers = params(|params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
+        let for_servers =
+            params(|params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
         let no_ca = params(|params| params.is_ca = IsCa::ExplicitNoCa);
-        let [ca, namesake, expired_ca, end_entity] = [&plain, &plain, &expired, &no_ca]
-            .map(|params| CertifiedIssuer::self_signed(params.clone(), KeyPair::generate().unwrap()).unwrap());
+        let [ca, namesake, expired_ca, end_entity] =
+            [&plain, &plain, &expired, &no_ca].map(|params| {
+                CertifiedIssuer::self_signed(params.clone(), KeyPair::generate().unwrap()).unwrap()
+            });
         let verifier = LenientVerifier {
             trusted: [&ca, &expired_ca, &end_entity].map(|issuer| issuer.der().clone()).to_vec(),
             algorithms: rustls::crypto::ring::default_provider().signature_verification_algorithms,
         };
         let accepts = |der: &CertificateDer<'_>| verifier.accepts(der, UnixTime::now());
-        assert_eq!([&ca, &namesake, &expired_ca].map(|issuer| accepts(issuer.der())), [true, false, false]);
+        assert_eq!(
+            [&ca, &namesake, &expired_ca].map(|issuer| accepts(issuer.der())),
+            [true, false, false]
+        );
         for (case, params, issuer, expected) in [
             ("valid", &plain, &ca, true),
             ("for servers", &for_servers, &ca, false),

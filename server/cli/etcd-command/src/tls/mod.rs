@@ -16,8 +16,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, ServerConfig,
-    SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
+    ServerConfig, SignatureScheme,
 };
 use tokio::sync::watch;
 use trireme_pki::{CertifiedKey, reload};
@@ -39,25 +39,44 @@ pub(crate) fn reloading<T: Send + Sync + 'static>(
             .write(&certificate.with_extension(""))?;
     }
     let latest = watch::Sender::new(Arc::new(build(flags)?));
-    let files =
-        flags.pair.iter().chain(&flags.outgoing_pair).flatten().chain(&flags.ca).chain(&flags.crl).cloned().collect();
+    let files = flags
+        .pair
+        .iter()
+        .chain(&flags.outgoing_pair)
+        .flatten()
+        .chain(&flags.ca)
+        .chain(&flags.crl)
+        .cloned()
+        .collect();
     let flags = flags.clone();
     let sender = latest.clone();
-    tokio::spawn(reload::watch_files(files, move || build(&flags).map(|new| drop(sender.send_replace(Arc::new(new))))));
+    tokio::spawn(reload::watch_files(files, move || {
+        build(&flags).map(|new| drop(sender.send_replace(Arc::new(new))))
+    }));
     Ok(latest)
 }
 
 /// Fails if a listener is to verify certificates without a CA.
 pub(crate) fn check_ca(flags: &TlsFlags) -> Result<()> {
-    let restricts = flags.verifies_clients || !flags.allowed_names.is_empty() || !flags.allowed_hosts.is_empty();
-    ensure!(flags.ca.is_some() || !restricts, "verifying certificates needs --{}trusted-ca-file", flags.prefix);
+    let restricts = flags.verifies_clients
+        || !flags.allowed_names.is_empty()
+        || !flags.allowed_hosts.is_empty();
+    ensure!(
+        flags.ca.is_some() || !restricts,
+        "verifying certificates needs --{}trusted-ca-file",
+        flags.prefix
+    );
     Ok(())
 }
 
 /// The configuration of a listener.
 pub(crate) fn server(flags: &TlsFlags) -> Result<ServerConfig> {
     let TlsFlags { prefix, protocols, .. } = flags;
-    let missing = || format!("an https URL needs --{prefix}cert-file and --{prefix}key-file, or --{prefix}auto-tls");
+    let missing = || {
+        format!(
+            "an https URL needs --{prefix}cert-file and --{prefix}key-file, or --{prefix}auto-tls"
+        )
+    };
     let files = flags.pair.as_ref().with_context(missing)?;
     let (chain, key) = read_pair(files)?;
     check_ca(flags)?;
@@ -72,8 +91,8 @@ pub(crate) fn server(flags: &TlsFlags) -> Result<ServerConfig> {
             allowed_hosts: flags.allowed_hosts.clone(),
         }),
     };
-    let builder =
-        ServerConfig::builder_with_provider(protocols.provider.clone()).with_protocol_versions(&protocols.versions)?;
+    let builder = ServerConfig::builder_with_provider(protocols.provider.clone())
+        .with_protocol_versions(&protocols.versions)?;
     let config = builder.with_client_cert_verifier(verifier).with_single_cert(chain, key);
     let mut config = config.with_context(|| format!("using {} and its key", files[0].display()))?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
@@ -83,8 +102,8 @@ pub(crate) fn server(flags: &TlsFlags) -> Result<ServerConfig> {
 /// The configuration of connections to peers.
 pub(crate) fn client(flags: &TlsFlags) -> Result<ClientConfig> {
     let provider = &flags.protocols.provider;
-    let builder =
-        ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(&flags.protocols.versions)?;
+    let builder = ClientConfig::builder_with_provider(provider.clone())
+        .with_protocol_versions(&flags.protocols.versions)?;
     let authorities = match &flags.ca {
         Some(ca) => {
             let authorities = Authorities::new(read_certificates(ca)?);
@@ -110,8 +129,13 @@ fn parse_file<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T>) -> Result<
         .with_context(|| format!("reading {}", path.display()))
 }
 
-fn read_pair([certificate, key]: &[PathBuf; 2]) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)> {
-    Ok((read_certificates(certificate)?, parse_file(key, |pem| Ok(PrivateKeyDer::from_pem_slice(pem)?))?))
+fn read_pair(
+    [certificate, key]: &[PathBuf; 2],
+) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)> {
+    Ok((
+        read_certificates(certificate)?,
+        parse_file(key, |pem| Ok(PrivateKeyDer::from_pem_slice(pem)?))?,
+    ))
 }
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
@@ -137,14 +161,20 @@ fn roots(path: &Path) -> Result<RootCertStore> {
 /// The serial numbers in a revocation list, which is PEM or DER.
 fn revoked_serials(path: &Path) -> Result<Vec<String>> {
     parse_file(path, |bytes| {
-        let der = parse_x509_pem(bytes).map_or_else(|_| bytes.to_vec(), |(_, block)| block.contents);
+        let der =
+            parse_x509_pem(bytes).map_or_else(|_| bytes.to_vec(), |(_, block)| block.contents);
         let (_, list) = parse_x509_crl(&der).map_err(|error| anyhow!("{error}"))?;
-        Ok(list.iter_revoked_certificates().map(|revoked| format!("{:x}", revoked.serial())).collect())
+        Ok(list
+            .iter_revoked_certificates()
+            .map(|revoked| format!("{:x}", revoked.serial()))
+            .collect())
     })
 }
 
 fn is_for_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
-    let (Ok(parsed), Ok(name)) = (ParsedCertificate::try_from(certificate), ServerName::try_from(host)) else {
+    let (Ok(parsed), Ok(name)) =
+        (ParsedCertificate::try_from(certificate), ServerName::try_from(host))
+    else {
         return false;
     };
     verify_server_name(&parsed, &name).is_ok()
@@ -152,11 +182,17 @@ fn is_for_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
 
 /// Whether a certificate names the address that its holder connects from, or names no host at all. A wildcard matches through
 /// the hosts of the members.
-pub(crate) async fn is_for_address(certificate: &CertificateDer<'_>, ip: IpAddr, mut hosts: Vec<String>) -> bool {
+pub(crate) async fn is_for_address(
+    certificate: &CertificateDer<'_>,
+    ip: IpAddr,
+    mut hosts: Vec<String>,
+) -> bool {
     let Ok((_, parsed)) = parse_x509_certificate(certificate) else { return false };
     let Ok(extension) = parsed.subject_alternative_name() else { return false };
     let names = extension.map_or(&[][..], |extension| &extension.value.general_names);
-    let names_a_host = names.iter().any(|name| matches!(name, GeneralName::DNSName(_) | GeneralName::IPAddress(_)));
+    let names_a_host = names
+        .iter()
+        .any(|name| matches!(name, GeneralName::DNSName(_) | GeneralName::IPAddress(_)));
     if !names_a_host || is_for_host(certificate, &ip.to_string()) {
         return true;
     }
@@ -167,7 +203,10 @@ pub(crate) async fn is_for_address(certificate: &CertificateDer<'_>, ip: IpAddr,
     }
     hosts.retain(|host| is_for_host(certificate, host));
     for host in hosts {
-        if tokio::net::lookup_host((host, 0)).await.is_ok_and(|mut found| found.any(|address| address.ip() == ip)) {
+        if tokio::net::lookup_host((host, 0))
+            .await
+            .is_ok_and(|mut found| found.any(|address| address.ip() == ip))
+        {
             return true;
         }
     }
@@ -197,15 +236,18 @@ impl ClientCertVerifier for ClientVerifier {
             if !self.lenient.accepts(leaf, now) {
                 self.chain.verify_client_cert(leaf, intermediates, now)?;
             }
-            let parse = |der: &CertificateDer<'_>| Certificate::parse(der).ok_or(CertificateError::BadEncoding);
+            let parse = |der: &CertificateDer<'_>| {
+                Certificate::parse(der).ok_or(CertificateError::BadEncoding)
+            };
             for certificate in intermediates.iter().chain([leaf]) {
                 if self.revoked.contains(&parse(certificate)?.serial) {
                     return Err(Error::from(CertificateError::Revoked));
                 }
             }
-            let has_name = self.allowed_names.is_empty() || self.allowed_names.contains(&parse(leaf)?.user);
-            let has_host =
-                self.allowed_hosts.is_empty() || self.allowed_hosts.iter().any(|host| is_for_host(leaf, host));
+            let has_name =
+                self.allowed_names.is_empty() || self.allowed_names.contains(&parse(leaf)?.user);
+            let has_host = self.allowed_hosts.is_empty()
+                || self.allowed_hosts.iter().any(|host| is_for_host(leaf, host));
             if has_name && has_host {
                 Ok(ClientCertVerified::assertion())
             } else {
@@ -248,12 +290,20 @@ mod tests {
 
     #[tokio::test]
     async fn a_peers_certificate_must_name_its_address() {
-        for (host, expected) in
-            [(Some("127.0.0.1"), true), (Some("localhost"), true), (Some("127.0.0.2"), false), (None, true)]
-        {
-            let new = rcgen::generate_simple_self_signed(Vec::from_iter(host.map(str::to_owned))).unwrap();
+        for (host, expected) in [
+            (Some("127.0.0.1"), true),
+            (Some("localhost"), true),
+            (Some("127.0.0.2"), false),
+            (None, true),
+        ] {
+            let new = rcgen::generate_simple_self_signed(Vec::from_iter(host.map(str::to_owned)))
+                .unwrap();
             let members = vec!["localhost".to_owned()];
-            assert_eq!(is_for_address(new.cert.der(), [127, 0, 0, 1].into(), members).await, expected, "{host:?}");
+            assert_eq!(
+                is_for_address(new.cert.der(), [127, 0, 0, 1].into(), members).await,
+                expected,
+                "{host:?}"
+            );
         }
     }
 }

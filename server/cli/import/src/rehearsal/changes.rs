@@ -14,9 +14,11 @@ use crate::report::resource_name;
 
 const REGISTRY: &str = "/registry/";
 /// What changes in any cluster at rest.
-const IGNORED: [&str; 2] = ["/registry/core/events/", "/registry/coordination.k8s.io/leases/kube-node-lease/"];
+const IGNORED: [&str; 2] =
+    ["/registry/core/events/", "/registry/coordination.k8s.io/leases/kube-node-lease/"];
 /// What every write changes.
-const BOOKKEEPING: [&str; 3] = ["metadata.resourceVersion", "metadata.managedFields", "metadata.generation"];
+const BOOKKEEPING: [&str; 3] =
+    ["metadata.resourceVersion", "metadata.managedFields", "metadata.generation"];
 /// The fields of a change that are shown.
 const FIELDS_SHOWN: usize = 6;
 
@@ -48,16 +50,21 @@ pub enum Cause {
 
 impl Cause {
     /// All causes.
-    pub const ALL: [Self; 5] = [Self::Identity, Self::Defaults, Self::NewField, Self::NoNetwork, Self::Schedule];
+    pub const ALL: [Self; 5] =
+        [Self::Identity, Self::Defaults, Self::NewField, Self::NoNetwork, Self::Schedule];
 }
 
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Identity => "objects publish the copy's own address and CA",
-            Self::Defaults => "default roles, flow control objects and API versions become those of this version",
+            Self::Defaults => {
+                "default roles, flow control objects and API versions become those of this version"
+            }
             Self::NewField => "statuses get the fields and the wording of this version",
-            Self::NoNetwork => "statuses say that the copy reaches no aggregated API and no metrics",
+            Self::NoNetwork => {
+                "statuses say that the copy reaches no aggregated API and no metrics"
+            }
             Self::Schedule => "objects belong to CronJobs that were due",
         })
     }
@@ -87,7 +94,9 @@ impl fmt::Display for Change {
             Action::Updated if fields.len() <= FIELDS_SHOWN => {
                 write!(f, "updated {resource} {name}: {}", fields.join(", "))
             }
-            Action::Updated => write!(f, "updated {resource} {name}: {}, …", fields[..FIELDS_SHOWN].join(", ")),
+            Action::Updated => {
+                write!(f, "updated {resource} {name}: {}, …", fields[..FIELDS_SHOWN].join(", "))
+            }
         }
     }
 }
@@ -108,7 +117,9 @@ pub(super) fn between(old: &Snapshot, new: &Snapshot) -> Vec<Change> {
     let deleted = entries(old).filter(|entry| new.get(&entry.key).is_none());
     let change = |entry: &Entry| {
         let key = String::from_utf8_lossy(&entry.key);
-        let [_, _, group, plural, name] = key.splitn(5, '/').collect::<Vec<_>>()[..] else { return None };
+        let [_, _, group, plural, name] = key.splitn(5, '/').collect::<Vec<_>>()[..] else {
+            return None;
+        };
         let (before, after) = (object(old, &key), object(new, &key));
         let (action, mut fields) = match (before.is_null(), after.is_null()) {
             (true, _) => (Action::Created, Vec::new()),
@@ -122,13 +133,17 @@ pub(super) fn between(old: &Snapshot, new: &Snapshot) -> Vec<Change> {
         let cause = cause(&change, object)
             .or_else(|| only_gains_fields(&change, &before, &after).then_some(Cause::NewField))
             .or_else(|| was_due(object, old, new).then_some(Cause::Schedule));
-        (action != Action::Updated || !change.fields.is_empty()).then_some(Change { cause, ..change })
+        (action != Action::Updated || !change.fields.is_empty())
+            .then_some(Change { cause, ..change })
     };
     written.chain(deleted).filter_map(change).collect()
 }
 
 fn object(snapshot: &Snapshot, key: &str) -> Value {
-    snapshot.get(key.as_bytes()).and_then(|entry| api_json::from_slice(&entry.value()).ok()).unwrap_or_default()
+    snapshot
+        .get(key.as_bytes())
+        .and_then(|entry| api_json::from_slice(&entry.value()).ok())
+        .unwrap_or_default()
 }
 
 fn metadata(object: &Value) -> &ObjectMeta {
@@ -136,8 +151,10 @@ fn metadata(object: &Value) -> &ObjectMeta {
 }
 
 fn cause(change: &Change, object: &Value) -> Option<Cause> {
-    let only =
-        |start: &str| change.action == Action::Updated && change.fields.iter().all(|field| field.starts_with(start));
+    let only = |start: &str| {
+        change.action == Action::Updated
+            && change.fields.iter().all(|field| field.starts_with(start))
+    };
     let (labels, annotations, name) =
         (metadata(object).labels(), metadata(object).annotations(), metadata(object).name());
     Some(match (change.resource.as_str(), change.name.as_str()) {
@@ -145,7 +162,9 @@ fn cause(change: &Change, object: &Value) -> Option<Cause> {
         | ("configmaps", "kube-system/extension-apiserver-authentication") => Cause::Identity,
         ("configmaps", _) if name == "kube-root-ca.crt" && only("data.ca.crt") => Cause::Identity,
         ("secrets", _) if only("data.ca.crt") => Cause::Identity,
-        ("clustertrustbundles.certificates.k8s.io", _) if name.starts_with("kubernetes.io:kube-apiserver-serving:") => {
+        ("clustertrustbundles.certificates.k8s.io", _)
+            if name.starts_with("kubernetes.io:kube-apiserver-serving:") =>
+        {
             Cause::Identity
         }
         ("servicecidrs.networking.k8s.io", "kubernetes")
@@ -154,9 +173,15 @@ fn cause(change: &Change, object: &Value) -> Option<Cause> {
             Cause::Identity
         }
         _ if labels.get("kubernetes.io/bootstrapping") == Some("rbac-defaults") => Cause::Defaults,
-        _ if annotations.get("apf.kubernetes.io/autoupdate-spec") == Some("true") => Cause::Defaults,
-        _ if labels.get("kube-aggregator.kubernetes.io/automanaged") == Some("onstart") => Cause::Defaults,
-        ("apiservices.apiregistration.k8s.io" | "horizontalpodautoscalers.autoscaling", _) if only("status") => {
+        _ if annotations.get("apf.kubernetes.io/autoupdate-spec") == Some("true") => {
+            Cause::Defaults
+        }
+        _ if labels.get("kube-aggregator.kubernetes.io/automanaged") == Some("onstart") => {
+            Cause::Defaults
+        }
+        ("apiservices.apiregistration.k8s.io" | "horizontalpodautoscalers.autoscaling", _)
+            if only("status") =>
+        {
             Cause::NoNetwork
         }
         _ => return None,
@@ -165,14 +190,21 @@ fn cause(change: &Change, object: &Value) -> Option<Cause> {
 
 /// Whether an update does no more than add what controllers have reported since Kubernetes 1.34.
 fn only_gains_fields(change: &Change, before: &Value, after: &Value) -> bool {
-    let is_new = |field: &String| match (change.resource.as_str(), without_indexes(field).as_str()) {
+    let is_new = |field: &String| match (change.resource.as_str(), without_indexes(field).as_str())
+    {
         // Each version of the scheduler words in its own way why a pod fits no node.
         ("pods", "status.conditions.message") => true,
         ("persistentvolumeclaims", "status.conditions") => {
-            let [before, after] = [before, after].map(|claim| PersistentVolumeClaim::of(claim).status().conditions());
+            let [before, after] =
+                [before, after].map(|claim| PersistentVolumeClaim::of(claim).status().conditions());
             before.iter().eq(after.iter().filter(|condition| condition.json()["type"] != "Unused"))
         }
-        (_, "status.terminatingReplicas" | "status.observedGeneration" | "status.conditions.observedGeneration") => {
+        (
+            _,
+            "status.terminatingReplicas"
+            | "status.observedGeneration"
+            | "status.conditions.observedGeneration",
+        ) => {
             let pointer = format!("/{}", field.replace(['.', '['], "/").replace(']', ""));
             before.pointer(&pointer).is_none()
         }
@@ -183,15 +215,22 @@ fn only_gains_fields(change: &Change, before: &Value, after: &Value) -> bool {
 
 /// Whether an object is a CronJob that has started a Job, one of its Jobs, or a pod of one.
 fn was_due(of: &Value, old: &Snapshot, new: &Snapshot) -> bool {
-    let key = |plural: &str, name: &str| format!("{REGISTRY}batch/{plural}/{}/{name}", metadata(of).namespace());
+    let key = |plural: &str, name: &str| {
+        format!("{REGISTRY}batch/{plural}/{}/{name}", metadata(of).namespace())
+    };
     let owner = |of: &Value, kind: &str| {
-        metadata(of).owner_references().iter().find(|owner| owner.kind() == kind).map(|owner| owner.name().to_owned())
+        metadata(of)
+            .owner_references()
+            .iter()
+            .find(|owner| owner.kind() == kind)
+            .map(|owner| owner.name().to_owned())
     };
     let name = match of["kind"].as_str() {
         Some("CronJob") => Some(metadata(of).name().to_owned()),
         Some("Job") => owner(of, "CronJob"),
-        Some("Pod") => owner(of, "Job")
-            .and_then(|job| [new, old].into_iter().find_map(|it| owner(&object(it, &key("jobs", &job)), "CronJob"))),
+        Some("Pod") => owner(of, "Job").and_then(|job| {
+            [new, old].into_iter().find_map(|it| owner(&object(it, &key("jobs", &job)), "CronJob"))
+        }),
         _ => None,
     };
     let scheduled = |snapshot, name: &str| {
@@ -211,9 +250,24 @@ mod tests {
         let (unused, resizing) = (json!({"type": "Unused"}), json!({"type": "Resizing"}));
         for (resource, before, after, expected) in [
             ("replicasets.apps", json!({}), json!({"terminatingReplicas": 0}), true),
-            ("replicasets.apps", json!({"terminatingReplicas": 1}), json!({"terminatingReplicas": 0}), false),
-            ("replicasets.apps", json!({}), json!({"terminatingReplicas": 0, "readyReplicas": 1}), false),
-            ("pods", json!({"conditions": [{}]}), json!({"conditions": [{"observedGeneration": 1}]}), true),
+            (
+                "replicasets.apps",
+                json!({"terminatingReplicas": 1}),
+                json!({"terminatingReplicas": 0}),
+                false,
+            ),
+            (
+                "replicasets.apps",
+                json!({}),
+                json!({"terminatingReplicas": 0, "readyReplicas": 1}),
+                false,
+            ),
+            (
+                "pods",
+                json!({"conditions": [{}]}),
+                json!({"conditions": [{"observedGeneration": 1}]}),
+                true,
+            ),
             ("persistentvolumeclaims", json!({}), json!({"conditions": [unused]}), true),
             (
                 "persistentvolumeclaims",
@@ -224,7 +278,13 @@ mod tests {
         ] {
             let (before, after) = (json!({"status": before}), json!({"status": after}));
             let (fields, name) = (difference::fields(&before, &after), String::new());
-            let change = Change { action: Action::Updated, resource: resource.to_owned(), name, fields, cause: None };
+            let change = Change {
+                action: Action::Updated,
+                resource: resource.to_owned(),
+                name,
+                fields,
+                cause: None,
+            };
             assert_eq!(only_gains_fields(&change, &before, &after), expected, "{before} {after}");
         }
     }

@@ -73,10 +73,15 @@ impl Drop for StopOnDrop {
 }
 
 /// Reads the source into a new copy in `dir`, and starts it.
-pub(crate) async fn create(options: &Options, dir: &Path, port: u16) -> Result<(Report, Rehearsal)> {
+pub(crate) async fn create(
+    options: &Options,
+    dir: &Path,
+    port: u16,
+) -> Result<(Report, Rehearsal)> {
     let is_empty = std::fs::read_dir(dir).map_or(true, |mut entries| entries.next().is_none());
     ensure!(is_empty, "{} is not empty: name a new directory for the copy", dir.display());
-    let encrypted = EncryptionConfig::parse(ENCRYPTION.as_bytes()).map_err(anyhow::Error::msg)?.resources;
+    let encrypted =
+        EncryptionConfig::parse(ENCRYPTION.as_bytes()).map_err(anyhow::Error::msg)?.resources;
     let keyring = Arc::new(Keyring::generate()?.with_resources(encrypted));
     let mut contents = Contents::default();
     let mut keep = |version| {
@@ -88,7 +93,11 @@ pub(crate) async fn create(options: &Options, dir: &Path, port: u16) -> Result<(
     contents.versions.sort_by_key(|(at, _)| *at);
     contents.bump_revisions(RevisionBump::default())?;
     let making = || format!("creating {}", dir.display());
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir.join("tls")).with_context(making)?;
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(dir.join("tls"))
+        .with_context(making)?;
     // A directory that exists, as a temporary one does, may be open to other users.
     std::fs::set_permissions(dir, PermissionsExt::from_mode(0o700)).with_context(making)?;
     keyring.write(&dir.join("tls/secrets.key"))?;
@@ -109,8 +118,11 @@ pub(crate) async fn create(options: &Options, dir: &Path, port: u16) -> Result<(
         voter: true,
         ..Member::default()
     };
-    let state =
-        raft_node::RestoredState { scalars: contents.scalars, versions: contents.versions, ..Default::default() };
+    let state = raft_node::RestoredState {
+        scalars: contents.scalars,
+        versions: contents.versions,
+        ..Default::default()
+    };
     raft_node::restore(&dir.join("data"), &[member], keyring, &state)?;
     drop(state);
     Ok((report, Rehearsal::resume(dir, port).await?))
@@ -127,13 +139,16 @@ impl Rehearsal {
                 .with_context(|| format!("{} holds no copy", dir.display()))?;
             trireme_pki::write_private(&dir.join(ENCRYPTION_FILE), ENCRYPTION.as_bytes())?;
             let tls = dir.join("tls");
-            let authority = CertificateAuthority::open_or_generate(&tls.join("ca.crt"), &tls.join("ca.key"))?;
+            let authority =
+                CertificateAuthority::open_or_generate(&tls.join("ca.crt"), &tls.join("ca.key"))?;
             authority.read_or_issue(&tls.join("apiserver"), &Subject::api_server(&[]))?;
             authority.read_or_issue(&tls.join("peer"), &Subject::master(NAME))?;
-            let admin = authority.read_or_issue(&dir.join("admin"), &Subject::client("admin", "system:masters"))?;
+            let admin = authority
+                .read_or_issue(&dir.join("admin"), &Subject::client("admin", "system:masters"))?;
             let reserved = [reserve_port(port)?, reserve_port(0)?];
             let (api_address, peer) = (reserved[0].local_addr()?, reserved[1].local_addr()?);
-            let options = trireme_master::prepare(master_args(dir, api_address, peer, &flags)?).await?;
+            let options =
+                trireme_master::prepare(master_args(dir, api_address, peer, &flags)?).await?;
             let ((starter, started), (stop, stopped)) = (oneshot::channel(), watch::channel(false));
             let stop = StopOnDrop(stop);
             let mut master = tokio::spawn(trireme_master::start(
@@ -155,9 +170,15 @@ impl Rehearsal {
             let (kubeconfig, ca_pem) = (dir.join("kubeconfig"), authority.cert_pem);
             trireme_pki::write_private(
                 &kubeconfig,
-                kubeconfig::administrator(&format!("https://{api_address}"), &ca_pem, &admin).as_bytes(),
+                kubeconfig::administrator(&format!("https://{api_address}"), &ca_pem, &admin)
+                    .as_bytes(),
             )?;
-            let access = api_kube::Options::new(vec![api_address.to_string()], ca_pem, admin.cert_pem, admin.key_pem);
+            let access = api_kube::Options::new(
+                vec![api_address.to_string()],
+                ca_pem,
+                admin.cert_pem,
+                admin.key_pem,
+            );
             let nodes = start_nodes(handle.first(), &access)?;
             Ok(Self { kubeconfig, master, handle, nodes, stop })
         })
@@ -174,13 +195,17 @@ impl Rehearsal {
     /// When the master has stopped.
     pub fn settle(&self, quiet: Duration) -> LocalBoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let (begun, mut since, mut seen) = (Instant::now(), Instant::now(), self.handle.first().revision());
+            let (begun, mut since, mut seen) =
+                (Instant::now(), Instant::now(), self.handle.first().revision());
             while begun.elapsed() < quiet.saturating_add(SETTLE_LIMIT) {
                 tokio::time::sleep(POLL).await;
                 ensure!(!self.master.is_finished(), "the copy's master has stopped");
                 let snapshot = self.handle.snapshot();
                 if !self.handle.is_idle()
-                    || changes::any_since(&snapshot, std::mem::replace(&mut seen, snapshot.revision()))
+                    || changes::any_since(
+                        &snapshot,
+                        std::mem::replace(&mut seen, snapshot.revision()),
+                    )
                 {
                     since = Instant::now();
                 } else if since.elapsed() >= quiet {
@@ -219,12 +244,19 @@ impl Rehearsal {
 fn reserve_port(port: u16) -> Result<TcpSocket> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
-    socket.bind((Ipv4Addr::LOCALHOST, port).into()).with_context(|| format!("listening on port {port}"))?;
+    socket
+        .bind((Ipv4Addr::LOCALHOST, port).into())
+        .with_context(|| format!("listening on port {port}"))?;
     Ok(socket)
 }
 
 /// The master's flags. The environment has no say: on a master's machine it may name the original's backups and collectors.
-fn master_args(dir: &Path, api: SocketAddr, peer: SocketAddr, carried: &str) -> Result<trireme_master::Args> {
+fn master_args(
+    dir: &Path,
+    api: SocketAddr,
+    peer: SocketAddr,
+    carried: &str,
+) -> Result<trireme_master::Args> {
     let flags = [
         format!("--name={NAME}"),
         format!("--cluster-id={NAME}"),
@@ -235,14 +267,16 @@ fn master_args(dir: &Path, api: SocketAddr, peer: SocketAddr, carried: &str) -> 
         format!("--peer-listen={peer}"),
         format!("--member=1={NAME},{peer},{api}"),
         "--cloud-provider=external".to_owned(),
-        "--disable-admission-plugins=MutatingAdmissionWebhook,ValidatingAdmissionWebhook".to_owned(),
+        "--disable-admission-plugins=MutatingAdmissionWebhook,ValidatingAdmissionWebhook"
+            .to_owned(),
         // Other users of this machine must not get in by a token or a binding of the original.
         "--anonymous-auth=false".to_owned(),
         "--enable-bootstrap-token-auth=false".to_owned(),
     ];
     let command = trireme_master::Args::augment_args(clap::Command::new(NAME).no_binary_name(true))
         .mut_args(|flag| flag.env(None));
-    let matches = command.try_get_matches_from(flags.iter().map(String::as_str).chain(carried.lines()));
+    let matches =
+        command.try_get_matches_from(flags.iter().map(String::as_str).chain(carried.lines()));
     matches
         .and_then(|matches| trireme_master::Args::from_arg_matches(&matches))
         .context("the flags of the copy's master")

@@ -24,7 +24,8 @@ use crate::report::resource_name;
 /// Objects in a page, as kubectl asks for.
 const PAGE: usize = 500;
 /// The pauses before a request that failed is sent again: together longer than an election, and short for a wrong address.
-const PAUSES: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
+const PAUSES: [Duration; 3] =
+    [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
 /// How often a request is repeated at the server's `Retry-After`, as in client-go.
 const POSTPONEMENTS_MAX: usize = 10;
 /// kube-apiserver answers within 60 s.
@@ -39,7 +40,11 @@ struct Resource {
 
 impl Resource {
     fn of(kind: &Kind) -> Self {
-        Self { api_version: kind.api_version(), plural: kind.plural.to_owned(), kind: kind.kind.to_owned() }
+        Self {
+            api_version: kind.api_version(),
+            plural: kind.plural.to_owned(),
+            kind: kind.kind.to_owned(),
+        }
     }
 
     fn group(&self) -> &str {
@@ -94,7 +99,8 @@ impl Reader<'_, '_> {
         for kind in [&CUSTOM_RESOURCE_DEFINITION, &API_SERVICE] {
             self.list(&Resource::of(kind)).await?;
         }
-        for resource in self.built_in_resources().await?.into_iter().chain(self.custom_resources()) {
+        for resource in self.built_in_resources().await?.into_iter().chain(self.custom_resources())
+        {
             if self.importer.options.secrets || resource.name() != "secrets" {
                 self.list(&resource).await?;
             }
@@ -107,7 +113,9 @@ impl Reader<'_, '_> {
         let groups = self.get("/apis").await?;
         let versions = items(&groups, "groups").iter().flat_map(|group| items(group, "versions"));
         let mut found: Vec<Resource> = Vec::new();
-        for api_version in std::iter::once("v1").chain(versions.map(|version| text(version, "groupVersion"))) {
+        for api_version in
+            std::iter::once("v1").chain(versions.map(|version| text(version, "groupVersion")))
+        {
             let group = api_version.split_once('/').map_or("", |(group, _)| group);
             let is_built_in = KINDS.iter().any(|kind| kind.group == group);
             if self.aggregated.contains(api_version)
@@ -117,27 +125,35 @@ impl Reader<'_, '_> {
             }
             for entry in items(&self.get(&path_of(api_version)).await?, "resources") {
                 let [plural, kind] = ["name", "kind"].map(|field| text(entry, field).to_owned());
-                let is_stored =
-                    ["list", "watch"].iter().all(|verb| items(entry, "verbs").iter().any(|has| has == verb));
+                let is_stored = ["list", "watch"]
+                    .iter()
+                    .all(|verb| items(entry, "verbs").iter().any(|has| has == verb));
                 let is_read_first = [&CUSTOM_RESOURCE_DEFINITION, &API_SERVICE]
                     .iter()
                     .any(|first| (first.group, first.plural) == (group, &plural));
-                let is_alias = by_plural(group, &plural).is_some_and(|kind| kind.stored().group != group);
-                let is_custom = self.importer.definitions.contains_key(&(group.to_owned(), kind.clone()));
+                let is_alias =
+                    by_plural(group, &plural).is_some_and(|kind| kind.stored().group != group);
+                let is_custom =
+                    self.importer.definitions.contains_key(&(group.to_owned(), kind.clone()));
                 if !is_stored || is_read_first || is_alias || is_custom || plural.contains('/') {
                     continue;
                 }
                 let resource = Resource { api_version: api_version.to_owned(), plural, kind };
                 if api_kinds::registry::by_kind(api_version, &resource.kind).is_none() {
                     self.importer.report.warn(
-                        format!("{api_version} is not served here: clients must use another version"),
+                        format!(
+                            "{api_version} is not served here: clients must use another version"
+                        ),
                         &resource.plural,
                     );
                 }
-                let is_readable = |it: &Resource| convert::built_in(&it.api_version, &it.kind).is_some();
+                let is_readable =
+                    |it: &Resource| convert::built_in(&it.api_version, &it.kind).is_some();
                 // The preferred version comes first.
                 match found.iter_mut().find(|known| known.name() == resource.name()) {
-                    Some(known) if !is_readable(known) && is_readable(&resource) => *known = resource,
+                    Some(known) if !is_readable(known) && is_readable(&resource) => {
+                        *known = resource
+                    }
                     Some(_) => {}
                     None => found.push(resource),
                 }
@@ -150,47 +166,61 @@ impl Reader<'_, '_> {
     fn custom_resources(&mut self) -> Vec<Resource> {
         let mut found = Vec::new();
         for definition in self.importer.definitions.values() {
-            let served =
-                definition.spec.versions.iter().filter(|version| version.served).max_by_key(|version| version.storage);
+            let served = definition
+                .spec
+                .versions
+                .iter()
+                .filter(|version| version.served)
+                .max_by_key(|version| version.storage);
             if served.is_none() {
                 let message = "a definition serves no version: its objects are left out; --etcd-snapshot reads them";
                 self.importer.report.error(message, definition.name());
             } else if served.is_some_and(|version| !version.storage) {
-                let message =
-                    "a definition does not serve the version that it stores: its objects are stored in a served one";
+                let message = "a definition does not serve the version that it stores: its objects are stored in a served one";
                 self.importer.report.warn(message, definition.name());
             }
-            found.extend(served.and_then(|version| definition.kind(&version.name)).map(Resource::of));
+            found.extend(
+                served.and_then(|version| definition.kind(&version.name)).map(Resource::of),
+            );
         }
         found
     }
 
     async fn list(&mut self, resource: &Resource) -> Result<()> {
-        let (name, path) =
-            (resource.name(), format!("{}/{}?limit={PAGE}", path_of(&resource.api_version), resource.plural));
+        let (name, path) = (
+            resource.name(),
+            format!("{}/{}?limit={PAGE}", path_of(&resource.api_version), resource.plural),
+        );
         let exact = format!("&resourceVersion={}&resourceVersionMatch=Exact", self.revision);
         // Events may lie in a second etcd, which counts revisions of its own.
-        let mut query = if name == "events" && !self.is_pinned { String::new() } else { exact.clone() };
+        let mut query =
+            if name == "events" && !self.is_pinned { String::new() } else { exact.clone() };
         loop {
             let (code, mut page) = self.request(&format!("{path}{query}")).await?;
             // A refusal of an expired token has one that goes on at the present revision.
-            let token = utf8_percent_encode(text(&page["metadata"], "continue"), NON_ALPHANUMERIC).to_string();
+            let token = utf8_percent_encode(text(&page["metadata"], "continue"), NON_ALPHANUMERIC)
+                .to_string();
             match code {
                 200 => self.add_all(resource, page["items"].take())?,
                 403 => {
-                    self.importer
-                        .report
-                        .error("the kubeconfig's user may not list some resources: they are left out", &name);
+                    self.importer.report.error(
+                        "the kubeconfig's user may not list some resources: they are left out",
+                        &name,
+                    );
                     return Ok(());
                 }
                 // As when its definition was deleted meanwhile.
                 404 => {
-                    self.importer.report.warn("the server no longer serves some resources: they are left out", &name);
+                    self.importer.report.warn(
+                        "the server no longer serves some resources: they are left out",
+                        &name,
+                    );
                     return Ok(());
                 }
-                400 | 410 | 422 | 500 | 504 if !self.is_pinned && (query == exact || !token.is_empty()) => {
-                    let message =
-                        "the server could not list everything at one revision: writes during the import may be missing";
+                400 | 410 | 422 | 500 | 504
+                    if !self.is_pinned && (query == exact || !token.is_empty()) =>
+                {
+                    let message = "the server could not list everything at one revision: writes during the import may be missing";
                     self.importer.report.warn(message, &name);
                     if query == exact {
                         query.clear();
@@ -207,7 +237,9 @@ impl Reader<'_, '_> {
     }
 
     fn add_all(&mut self, resource: &Resource, mut objects: Value) -> Result<()> {
-        for mut object in objects.as_array_mut().into_iter().flatten().map(Value::take).filter(Value::is_object) {
+        for mut object in
+            objects.as_array_mut().into_iter().flatten().map(Value::take).filter(Value::is_object)
+        {
             // Items of built-in kinds have neither.
             (object["apiVersion"], object["kind"]) =
                 (resource.api_version.as_str().into(), resource.kind.as_str().into());
@@ -232,26 +264,37 @@ impl Reader<'_, '_> {
     async fn request(&self, path: &str) -> Result<(u16, Value)> {
         let (mut pauses, mut postponements) = (PAUSES.into_iter(), 0..POSTPONEMENTS_MAX);
         loop {
-            let answer =
-                tokio::time::timeout(ANSWER_LIMIT, self.client.get(path)).await.context("the request timed out")?;
+            let answer = tokio::time::timeout(ANSWER_LIMIT, self.client.get(path))
+                .await
+                .context("the request timed out")?;
             if let Ok(response) = &answer
                 && matches!(response.status().as_u16(), 429 | 500..)
-                && let Some(seconds) =
-                    response.headers().get("retry-after").and_then(|it| it.to_str().ok()?.parse().ok())
+                && let Some(seconds) = response
+                    .headers()
+                    .get("retry-after")
+                    .and_then(|it| it.to_str().ok()?.parse().ok())
                 && postponements.next().is_some()
             {
                 tokio::time::sleep(Duration::from_secs(seconds).min(ANSWER_LIMIT)).await;
                 continue;
             }
-            match (answer.map(|response| (response.status().as_u16(), response.into_body())), pauses.next()) {
-                (Err(_) | Ok((401 | 429 | 502 | 503, _)), Some(pause)) => tokio::time::sleep(pause).await,
+            match (
+                answer.map(|response| (response.status().as_u16(), response.into_body())),
+                pauses.next(),
+            ) {
+                (Err(_) | Ok((401 | 429 | 502 | 503, _)), Some(pause)) => {
+                    tokio::time::sleep(pause).await
+                }
                 (Ok((200, body)), _) => {
                     return Ok((
                         200,
-                        api_json::from_slice(&body).with_context(|| format!("{path} did not return JSON"))?,
+                        api_json::from_slice(&body)
+                            .with_context(|| format!("{path} did not return JSON"))?,
                     ));
                 }
-                (Ok((code, body)), _) => return Ok((code, api_json::from_slice(&body).unwrap_or_default())),
+                (Ok((code, body)), _) => {
+                    return Ok((code, api_json::from_slice(&body).unwrap_or_default()));
+                }
                 (Err(error), None) => return Err(error),
             }
         }

@@ -24,7 +24,8 @@ const BLOCK_BYTES: usize = 16;
 /// Opens a value, given the secret and the value's key in etcd. `None` when it does not open.
 type Open = fn(secret: &[u8], key: &[u8], value: &[u8]) -> Option<Vec<u8>>;
 
-const PROVIDERS: [(&str, Open); 3] = [("aescbc", open_cbc), ("aesgcm", open_gcm), ("secretbox", open_secretbox)];
+const PROVIDERS: [(&str, Open); 3] =
+    [("aescbc", open_cbc), ("aesgcm", open_gcm), ("secretbox", open_secretbox)];
 
 /// What follows the prefix `k8s:enc:kms:v2:<name>:`.
 #[derive(Message)]
@@ -49,7 +50,11 @@ impl EncryptedObject {
         }
         let (info, value) = self.data.split_at_checked(32)?;
         let mut derived = [0; 32];
-        Prk::new_less_safe(HKDF_SHA256, secret).expand(&[info], HKDF_SHA256).ok()?.fill(&mut derived).ok()?;
+        Prk::new_less_safe(HKDF_SHA256, secret)
+            .expand(&[info], HKDF_SHA256)
+            .ok()?
+            .fill(&mut derived)
+            .ok()?;
         open_gcm(&derived, key, value)
     }
 }
@@ -69,14 +74,23 @@ impl Keys {
     pub(super) fn read(path: Option<&Path>) -> Result<Self> {
         let Some(path) = path else { return Ok(Self::default()) };
         let plugins = EncryptionConfig::read(path)?.plugins;
-        let read = || Self::parse(&api_schema::parse::yaml(&std::fs::read(path)?).map_err(anyhow::Error::msg)?.value);
+        let read = || {
+            Self::parse(
+                &api_schema::parse::yaml(&std::fs::read(path)?).map_err(anyhow::Error::msg)?.value,
+            )
+        };
         Ok(Self { plugins, ..read().with_context(|| path.display().to_string())? })
     }
 
     fn parse(config: &Value) -> Result<Self> {
-        ensure!(text(config, "kind") == "EncryptionConfiguration", "not an EncryptionConfiguration");
+        ensure!(
+            text(config, "kind") == "EncryptionConfiguration",
+            "not an EncryptionConfiguration"
+        );
         let mut keys = Vec::new();
-        for provider in items(config, "resources").iter().flat_map(|resources| items(resources, "providers")) {
+        for provider in
+            items(config, "resources").iter().flat_map(|resources| items(resources, "providers"))
+        {
             for (name, open) in PROVIDERS {
                 for key in items(&provider[name], "keys") {
                     let label = text(key, "name");
@@ -106,9 +120,9 @@ impl Keys {
                 annotations: object.annotations.clone(),
             })?),
         };
-        object
-            .open(secret, key)
-            .with_context(|| format!("the key from the KMS plugin {} does not decrypt it", plugin.name))
+        object.open(secret, key).with_context(|| {
+            format!("the key from the KMS plugin {} does not decrypt it", plugin.name)
+        })
     }
 
     /// The plain text of a value, encrypted or not.
@@ -120,14 +134,12 @@ impl Keys {
             }
         }
         // Names may repeat between resources, and CBC has no tag: a wrong key shows only in what comes out.
-        let opened = self
-            .local
-            .iter()
-            .filter_map(|(prefix, open, secret)| open(secret, key, value.strip_prefix(prefix.as_bytes())?));
-        if let Some(plain) = opened
-            .into_iter()
-            .find(|plain| [&b"k8s\0"[..], b"{\"", b"\xd9\xd9\xf7"].iter().any(|start| plain.starts_with(start)))
-        {
+        let opened = self.local.iter().filter_map(|(prefix, open, secret)| {
+            open(secret, key, value.strip_prefix(prefix.as_bytes())?)
+        });
+        if let Some(plain) = opened.into_iter().find(|plain| {
+            [&b"k8s\0"[..], b"{\"", b"\xd9\xd9\xf7"].iter().any(|start| plain.starts_with(start))
+        }) {
             return Ok(plain.into());
         }
         let mut parts = rest.split(|byte| *byte == b':').map(String::from_utf8_lossy);
@@ -144,7 +156,9 @@ impl Keys {
                 )
             }
             (provider, name) => {
-                bail!("it is encrypted with the {provider} key {name}, and no key in the configuration decrypts it")
+                bail!(
+                    "it is encrypted with the {provider} key {name}, and no key in the configuration decrypts it"
+                )
             }
         }
     }
@@ -159,19 +173,34 @@ fn open_cbc(secret: &[u8], _: &[u8], value: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// The IV, then blocks with the padding of PKCS #7.
-fn cbc(cipher: &impl BlockDecrypt<BlockSize = aes::cipher::consts::U16>, value: &[u8]) -> Option<Vec<u8>> {
-    let mut plain = value.get(BLOCK_BYTES..).filter(|blocks| blocks.len().is_multiple_of(BLOCK_BYTES))?.to_vec();
-    for (block, previous) in plain.chunks_exact_mut(BLOCK_BYTES).zip(value.chunks_exact(BLOCK_BYTES)) {
+fn cbc(
+    cipher: &impl BlockDecrypt<BlockSize = aes::cipher::consts::U16>,
+    value: &[u8],
+) -> Option<Vec<u8>> {
+    let mut plain = value
+        .get(BLOCK_BYTES..)
+        .filter(|blocks| blocks.len().is_multiple_of(BLOCK_BYTES))?
+        .to_vec();
+    for (block, previous) in
+        plain.chunks_exact_mut(BLOCK_BYTES).zip(value.chunks_exact(BLOCK_BYTES))
+    {
         cipher.decrypt_block(aes::Block::from_mut_slice(block));
         block.iter_mut().zip(previous).for_each(|(byte, mask)| *byte ^= mask);
     }
-    let padding = *plain.last().filter(|padding| (1..=BLOCK_BYTES).contains(&usize::from(**padding)))?;
-    plain.split_off(plain.len() - usize::from(padding)).iter().all(|byte| *byte == padding).then_some(plain)
+    let padding =
+        *plain.last().filter(|padding| (1..=BLOCK_BYTES).contains(&usize::from(**padding)))?;
+    plain
+        .split_off(plain.len() - usize::from(padding))
+        .iter()
+        .all(|byte| *byte == padding)
+        .then_some(plain)
 }
 
 /// The nonce, the text, the tag. The key in etcd is the associated data.
 fn open_gcm(secret: &[u8], key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
-    let cipher = UnboundKey::new(if secret.len() == 16 { &AES_128_GCM } else { &AES_256_GCM }, secret).ok()?;
+    let cipher =
+        UnboundKey::new(if secret.len() == 16 { &AES_128_GCM } else { &AES_256_GCM }, secret)
+            .ok()?;
     let (nonce, sealed) = value.split_first_chunk()?;
     let mut sealed = sealed.to_vec();
     Some(
@@ -203,20 +232,28 @@ mod tests {
     #[test]
     fn a_value_that_does_not_open_says_why() {
         let key = json!({"keys": [{"name": "k", "secret": STANDARD.encode([7; 32])}]});
-        let providers =
-            PROVIDERS.map(|(name, _)| Value::Object([(name.to_owned(), key.clone())].into_iter().collect()));
+        let providers = PROVIDERS
+            .map(|(name, _)| Value::Object([(name.to_owned(), key.clone())].into_iter().collect()));
         let keys =
             Keys::parse(&json!({"kind": "EncryptionConfiguration", "resources": [{"providers": providers.to_vec()}]}))
                 .unwrap();
-        let why = |keys: &Keys, value: &str| keys.decrypt(b"key", value.as_bytes()).unwrap_err().to_string();
+        let why = |keys: &Keys, value: &str| {
+            keys.decrypt(b"key", value.as_bytes()).unwrap_err().to_string()
+        };
         for (provider, _) in PROVIDERS {
             for length in 0..70 {
                 let value = format!("k8s:enc:{provider}:v1:k:{}", "x".repeat(length));
-                assert!(why(&keys, &value).ends_with("no key in the configuration decrypts it"), "{value}");
+                assert!(
+                    why(&keys, &value).ends_with("no key in the configuration decrypts it"),
+                    "{value}"
+                );
             }
         }
         assert!(why(&keys, "k8s:enc:kms:v2:vault:x").contains("the KMS plugin vault"));
-        assert!(why(&Keys::default(), "k8s:enc:aescbc:v1:k:x").ends_with("--encryption-provider-config"));
+        assert!(
+            why(&Keys::default(), "k8s:enc:aescbc:v1:k:x")
+                .ends_with("--encryption-provider-config")
+        );
         assert_eq!(keys.decrypt(b"key", b"plain").unwrap(), &b"plain"[..]);
     }
 }

@@ -12,15 +12,27 @@ use crate::options::{Options, Source};
 use crate::report::Report;
 
 /// Reads all objects, and hands their entries to `sink`. `keyring` encrypts Secrets.
-pub(crate) async fn read<'a>(options: &'a Options, keyring: &'a Keyring, sink: Sink<'a>) -> Result<Report> {
+pub(crate) async fn read<'a>(
+    options: &'a Options,
+    keyring: &'a Keyring,
+    sink: Sink<'a>,
+) -> Result<Report> {
     let mut importer = Importer::new(options, keyring, sink);
     match &options.source {
         Source::EtcdSnapshot { file, encryption_config } => {
             let keys = encryption::Keys::read(encryption_config.as_deref())?;
-            snapshot::read(file, &keys, &mut importer).with_context(|| file.display().to_string())?;
+            snapshot::read(file, &keys, &mut importer)
+                .with_context(|| file.display().to_string())?;
         }
         Source::Kubeconfig { file, context, server, revision } => {
-            Box::pin(api::read(file, context.as_deref(), server.as_deref(), *revision, &mut importer)).await?;
+            Box::pin(api::read(
+                file,
+                context.as_deref(),
+                server.as_deref(),
+                *revision,
+                &mut importer,
+            ))
+            .await?;
         }
     }
     importer.finish()

@@ -52,8 +52,12 @@ pub(super) fn read(path: &Path, keys: &Keys, importer: &mut Importer<'_>) -> Res
             }
             let value = keys.decrypt(&entry.key, &entry.value).with_context(|| key.to_string())?;
             match decode(&value) {
-                Ok(object) if !text(&object, "kind").is_empty() => return importer.add(object, at.revision),
-                Err(Undecoded::Kind(api_version, kind)) => importer.unknown_kind(&api_version, &kind, &key),
+                Ok(object) if !text(&object, "kind").is_empty() => {
+                    return importer.add(object, at.revision);
+                }
+                Err(Undecoded::Kind(api_version, kind)) => {
+                    importer.unknown_kind(&api_version, &kind, &key)
+                }
                 _ => importer.report.error("values that are not objects are left out", &key),
             }
             Ok::<_, anyhow::Error>(())
@@ -85,7 +89,8 @@ fn decode(value: &[u8]) -> Result<Value, Undecoded> {
             let Some((schema, untyped)) = schema.zip(without_type(value)) else {
                 return Err(Undecoded::Kind(api_version, kind));
             };
-            let mut object = protobuf::read(&untyped, Some(schema)).map_err(|_| Undecoded::Malformed)?;
+            let mut object =
+                protobuf::read(&untyped, Some(schema)).map_err(|_| Undecoded::Malformed)?;
             (object["apiVersion"], object["kind"]) = (api_version.into(), kind.into());
             Ok(object)
         }
@@ -95,7 +100,9 @@ fn decode(value: &[u8]) -> Result<Value, Undecoded> {
 
 /// An envelope without its first field, the type, which is shorter than 128 bytes.
 fn without_type(value: &[u8]) -> Option<Vec<u8>> {
-    let [0x0a, length @ ..0x80, rest @ ..] = value.strip_prefix(&protobuf::MAGIC)? else { return None };
+    let [0x0a, length @ ..0x80, rest @ ..] = value.strip_prefix(&protobuf::MAGIC)? else {
+        return None;
+    };
     Some([&protobuf::MAGIC, rest.get(usize::from(*length)..)?].concat())
 }
 
@@ -108,14 +115,18 @@ mod tests {
     #[test]
     fn values_are_decoded_by_their_first_bytes() {
         let object = |version: &str| json!({"apiVersion": version, "kind": "IPAddress", "metadata": {"name": "a"}});
-        let enveloped =
-            |version: &str| [&protobuf::envelope(version, "IPAddress", 5)[..], b"\x0a\x03\x0a\x01a"].concat();
+        let enveloped = |version: &str| {
+            [&protobuf::envelope(version, "IPAddress", 5)[..], b"\x0a\x03\x0a\x01a"].concat()
+        };
         let (v1, beta) = ("networking.k8s.io/v1", "networking.k8s.io/v1beta1");
         assert_eq!(decode(object(v1).to_string().as_bytes()), Ok(object(v1)));
         assert_eq!(decode(&cbor::encode(&object(v1))), Ok(object(v1)));
         assert_eq!(decode(&enveloped(v1)), Ok(object(v1)));
         assert_eq!(decode(&enveloped(beta)), Ok(object(beta)));
-        assert_eq!(decode(&enveloped("a/v1")), Err(Undecoded::Kind("a/v1".to_owned(), "IPAddress".to_owned())));
+        assert_eq!(
+            decode(&enveloped("a/v1")),
+            Err(Undecoded::Kind("a/v1".to_owned(), "IPAddress".to_owned()))
+        );
         for value in [&b""[..], b"k8s\0\x0a", b"{", &CBOR_MAGIC] {
             assert_eq!(decode(value), Err(Undecoded::Malformed), "{value:?}");
         }

@@ -48,18 +48,21 @@ const DEFAULTS: [(&str, &str); 5] = [
 ];
 
 /// The flags of `trireme server`.
-static OURS: LazyLock<Command> = LazyLock::new(|| trireme_master::Args::augment_args(Command::new("server")));
+static OURS: LazyLock<Command> =
+    LazyLock::new(|| trireme_master::Args::augment_args(Command::new("server")));
 
 /// The program, name and value of each flag, if the pod is one of the control plane.
 pub(super) fn of_control_plane(pod: &Pod) -> impl Iterator<Item = (&str, &str, &str)> {
-    let containers = pod
-        .spec()
-        .containers()
-        .iter()
-        .filter(|it| pod.metadata().namespace() == "kube-system" && PROGRAMS.contains(&it.name()));
+    let containers =
+        pod.spec().containers().iter().filter(|it| {
+            pod.metadata().namespace() == "kube-system" && PROGRAMS.contains(&it.name())
+        });
     containers.flat_map(|container| {
-        let flags =
-            container.command().iter().chain(container.args().iter()).filter_map(|word| word.strip_prefix("--"));
+        let flags = container
+            .command()
+            .iter()
+            .chain(container.args().iter())
+            .filter_map(|word| word.strip_prefix("--"));
         flags
             .map(|flag| flag.split_once('=').unwrap_or((flag, "true")))
             .map(|(name, value)| (container.name(), name, value))
@@ -68,10 +71,14 @@ pub(super) fn of_control_plane(pod: &Pod) -> impl Iterator<Item = (&str, &str, &
 
 /// Reports a flag as one for the masters, or as one that they lack.
 pub(super) fn inspect(program: &str, name: &str, value: &str, report: &mut Report) {
-    if name == "v" || WIRING.iter().any(|start| name.starts_with(start)) || DEFAULTS.contains(&(name, value)) {
+    if name == "v"
+        || WIRING.iter().any(|start| name.starts_with(start))
+        || DEFAULTS.contains(&(name, value))
+    {
         return;
     }
-    let name = if (program, name) == ("kube-scheduler", "config") { "scheduler-config" } else { name };
+    let name =
+        if (program, name) == ("kube-scheduler", "config") { "scheduler-config" } else { name };
     let flag = format!("--{name}={value}");
     let Some(ours) = OURS.get_arguments().find(|ours| ours.get_long() == Some(name)) else {
         return report.warn(format!("the masters lack a flag of {program}: {flag}"), "");
@@ -80,14 +87,19 @@ pub(super) fn inspect(program: &str, name: &str, value: &str, report: &mut Repor
         .long("it")
         .value_parser(ours.get_value_parser().clone())
         .value_delimiter(ours.get_value_delimiter());
-    if Command::new("server").arg(alone).try_get_matches_from(["server", &format!("--it={value}")]).is_err() {
-        return report.warn(format!("the masters refuse the value of a flag of {program}: {flag}"), "");
+    if Command::new("server")
+        .arg(alone)
+        .try_get_matches_from(["server", &format!("--it={value}")])
+        .is_err()
+    {
+        return report
+            .warn(format!("the masters refuse the value of a flag of {program}: {flag}"), "");
     }
     if name == "feature-gates" {
         match FeatureGates::default().set(value) {
-            Ok(gates) => {
-                gates.iter().for_each(|gate| report.warn(format!("the feature gate {gate} has no effect here"), ""))
-            }
+            Ok(gates) => gates.iter().for_each(|gate| {
+                report.warn(format!("the feature gate {gate} has no effect here"), "")
+            }),
             Err(why) => return report.warn(format!("the masters refuse {flag}: {why}"), ""),
         }
     }

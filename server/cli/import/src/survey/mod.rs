@@ -58,7 +58,13 @@ pub(crate) struct Survey {
 
 impl Survey {
     /// Looks at an object in its stored version.
-    pub(crate) fn inspect(&mut self, kind: &Kind, object: &Value, place: &str, report: &mut Report) {
+    pub(crate) fn inspect(
+        &mut self,
+        kind: &Kind,
+        object: &Value,
+        place: &str,
+        report: &mut Report,
+    ) {
         inspect_for_k3s(kind, object, place, report);
         if kind.is_custom() {
             return;
@@ -67,11 +73,19 @@ impl Survey {
         (kind.strategy.drop_disabled)(&mut kept, None, &FeatureGates::default());
         for field in difference::fields(object, &kept) {
             let field = without_indexes(&field);
-            report.warn(format!("{field} of {} needs --feature-gates: without, new objects lose it", kind.kind), place);
+            report.warn(
+                format!(
+                    "{field} of {} needs --feature-gates: without, new objects lose it",
+                    kind.kind
+                ),
+                place,
+            );
         }
         match kind.builtin_name() {
             "Pod" => self.inspect_pod(Pod::of(object), place, report),
-            "PersistentVolume" => inspect_volume(PersistentVolume::of(object).spec().json(), place, report),
+            "PersistentVolume" => {
+                inspect_volume(PersistentVolume::of(object).spec().json(), place, report)
+            }
             "StorageClass" => inspect_class(StorageClass::of(object), place, report),
             "Node" => self.inspect_node(Node::of(object), place, report),
             "Service" => self.network.add_service(Service::of(object), place, report),
@@ -154,7 +168,9 @@ fn inspect_for_k3s(kind: &Kind, object: &Value, place: &str, report: &mut Report
         ("k3s.cattle.io", "Addon") => {
             "nothing applies the manifests of k3s: their objects stay, and --manifests takes such files"
         }
-        ("apps", "DaemonSet") if metadata.labels().contains_key("svccontroller.k3s.cattle.io/svcname") => {
+        ("apps", "DaemonSet")
+            if metadata.labels().contains_key("svccontroller.k3s.cattle.io/svcname") =>
+        {
             "the load balancers of k3s keep their pods, but no longer follow their Services"
         }
         _ => return,
@@ -165,7 +181,9 @@ fn inspect_for_k3s(kind: &Kind, object: &Value, place: &str, report: &mut Report
 fn inspect_volume(source: &Value, place: &str, report: &mut Report) {
     for plugin in IN_TREE.iter().filter(|plugin| !source[**plugin].is_null()) {
         report.error(
-            format!("volumes of the in-tree plugin {plugin} do not work here: move them to a CSI driver"),
+            format!(
+                "volumes of the in-tree plugin {plugin} do not work here: move them to a CSI driver"
+            ),
             place,
         );
     }
@@ -174,6 +192,9 @@ fn inspect_volume(source: &Value, place: &str, report: &mut Report) {
 fn inspect_class(class: &StorageClass, place: &str, report: &mut Report) {
     let provisioner = class.provisioner();
     if provisioner.starts_with("kubernetes.io/") && provisioner != "kubernetes.io/no-provisioner" {
-        report.warn(format!("the in-tree provisioner {provisioner} cannot create volumes here"), place);
+        report.warn(
+            format!("the in-tree provisioner {provisioner} cannot create volumes here"),
+            place,
+        );
     }
 }

@@ -26,13 +26,16 @@ struct Ranges {
 impl Ranges {
     fn span(&mut self, seen: IpNet, (v4, v6): (u8, u8)) {
         let prefix_len = seen.prefix_len().min(if seen.addr().is_ipv4() { v4 } else { v6 });
-        match self.spanned.iter_mut().find(|range| range.addr().is_ipv4() == seen.addr().is_ipv4()) {
+        match self.spanned.iter_mut().find(|range| range.addr().is_ipv4() == seen.addr().is_ipv4())
+        {
             Some(range) => {
                 while let Some(wider) = range.supernet().filter(|_| !range.contains(&seen)) {
                     *range = wider;
                 }
             }
-            None => self.spanned.extend(IpNet::new(seen.addr(), prefix_len).map(|range| range.trunc())),
+            None => {
+                self.spanned.extend(IpNet::new(seen.addr(), prefix_len).map(|range| range.trunc()))
+            }
         }
     }
 
@@ -43,7 +46,10 @@ impl Ranges {
                 .warn(format!("--{flag} is a guess from the addresses in use: compare it with the old cluster's"), "");
         }
         report.flags.extend(
-            self.known.or(Some(guessed)).filter(|it| !it.is_empty()).map(|ranges| format!("--{flag}={ranges}")),
+            self.known
+                .or(Some(guessed))
+                .filter(|it| !it.is_empty())
+                .map(|ranges| format!("--{flag}={ranges}")),
         );
     }
 }
@@ -63,7 +69,9 @@ impl Network {
     /// Takes a flag of the old control plane; false for one that is about something else.
     pub(super) fn add_flag(&mut self, name: &str, value: &str) -> bool {
         match name {
-            "service-cluster-ip-range" => drop(self.services.known.get_or_insert_with(|| value.to_owned())),
+            "service-cluster-ip-range" => {
+                drop(self.services.known.get_or_insert_with(|| value.to_owned()))
+            }
             "cluster-cidr" => self.pods.known = Some(value.to_owned()),
             _ => return false,
         }
@@ -84,9 +92,14 @@ impl Network {
         parse_all::<IpAddr>(spec.cluster_ips())
             .into_iter()
             .for_each(|address| self.services.span(address.into(), SERVICE_PREFIXES));
-        self.has_kube_dns |= (service.metadata().namespace(), service.metadata().name()) == ("kube-system", "kube-dns");
+        self.has_kube_dns |= (service.metadata().namespace(), service.metadata().name())
+            == ("kube-system", "kube-dns");
         self.has_load_balancers |= spec.type_() == Some(ServiceType::LoadBalancer);
-        if spec.ports().iter().filter_map(|port| port.node_port()).any(|port| port != 0 && !NODE_PORTS.contains(&port))
+        if spec
+            .ports()
+            .iter()
+            .filter_map(|port| port.node_port())
+            .any(|port| port != 0 && !NODE_PORTS.contains(&port))
         {
             report.warn(
                 format!(
@@ -101,7 +114,8 @@ impl Network {
 
     pub(super) fn add_node(&mut self, node: &Node) {
         let subnets = parse_all::<IpNet>(node.spec().pod_cidrs());
-        self.has_real_nodes |= !node.status().node_info().container_runtime_version().starts_with("simulated:");
+        self.has_real_nodes |=
+            !node.status().node_info().container_runtime_version().starts_with("simulated:");
         self.has_nodes_without_subnet |= subnets.is_empty();
         subnets.into_iter().for_each(|subnet| self.pods.span(subnet, POD_PREFIXES));
     }

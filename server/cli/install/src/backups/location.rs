@@ -61,12 +61,18 @@ pub(super) fn setting<'a>(args: &'a Args, key: &str) -> Option<&'a str> {
 pub fn stored_variables() -> Variables {
     let text = fs::read_to_string(S3_ENVIRONMENT).unwrap_or_default();
     let pairs = text.lines().filter_map(|line| line.split_once('='));
-    pairs.map(|(name, value)| (name.to_owned(), value.trim_matches(['\'', '"']).to_owned())).collect()
+    pairs
+        .map(|(name, value)| (name.to_owned(), value.trim_matches(['\'', '"']).to_owned()))
+        .collect()
 }
 
 /// Gives the unit this shell's keys, if the command names a bucket. Returns whether the master must restart.
 pub fn pass_keys(steps: &Steps, args: &Args) -> Result<bool> {
-    let settings = args.server_settings.iter().map(|(key, value)| (key.clone(), vec![value.clone()])).collect();
+    let settings = args
+        .server_settings
+        .iter()
+        .map(|(key, value)| (key.clone(), vec![value.clone()]))
+        .collect();
     update_variables(steps, &settings, &shell_variables(&settings))
 }
 
@@ -78,12 +84,17 @@ fn names_bucket(settings: &Settings) -> bool {
 pub fn shell_variables(settings: &Settings) -> Variables {
     let mut variables = Variables::new();
     if names_bucket(settings) {
-        variables
-            .extend(VARIABLES.into_iter().filter_map(|(name, _)| Some((name.to_owned(), std::env::var(name).ok()?))));
+        variables.extend(
+            VARIABLES
+                .into_iter()
+                .filter_map(|(name, _)| Some((name.to_owned(), std::env::var(name).ok()?))),
+        );
         variables.retain(|_, value| !value.is_empty());
     }
     if variables.contains_key("AWS_SESSION_TOKEN") {
-        say!("warning: backups stop when AWS_SESSION_TOKEN expires. Use permanent keys, or an instance role.");
+        say!(
+            "warning: backups stop when AWS_SESSION_TOKEN expires. Use permanent keys, or an instance role."
+        );
     }
     variables
 }
@@ -114,7 +125,8 @@ fn has_access(settings: &Settings, variables: &Variables) -> bool {
 }
 
 fn has_credentials(variables: &Variables) -> bool {
-    let has_keys = variables.contains_key("AWS_ACCESS_KEY_ID") && variables.contains_key("AWS_SECRET_ACCESS_KEY");
+    let has_keys = variables.contains_key("AWS_ACCESS_KEY_ID")
+        && variables.contains_key("AWS_SECRET_ACCESS_KEY");
     has_keys || variables.contains_key(ROLE.0)
 }
 
@@ -129,11 +141,14 @@ fn has_own_drop_in() -> bool {
 fn write_variables(steps: &Steps, variables: &Variables) -> Result<bool> {
     let mut text = String::new();
     for (name, value) in VARIABLES.iter().filter_map(|(name, _)| variables.get_key_value(*name)) {
-        ensure!(!value.contains(['\'', '\n', '\r']), "{name} must not contain an apostrophe or a line break");
+        ensure!(
+            !value.contains(['\'', '\n', '\r']),
+            "{name} must not contain an apostrophe or a line break"
+        );
         text.push_str(&format!("{name}='{value}'\n"));
     }
-    let mut has_changed =
-        !text.is_empty() && units::write(steps, units::MASTER, Path::new(S3_ENVIRONMENT), text.as_bytes(), 0o600)?;
+    let mut has_changed = !text.is_empty()
+        && units::write(steps, units::MASTER, Path::new(S3_ENVIRONMENT), text.as_bytes(), 0o600)?;
     let drop_in = format!("[Service]\nEnvironmentFile=-{S3_ENVIRONMENT}\n");
     if has_changed || Path::new(S3_ENVIRONMENT).exists() {
         let path = units::drop_ins(units::MASTER).join("s3.conf");
@@ -147,7 +162,9 @@ async fn published(client: &Client) -> Result<Option<SharedLocation>> {
         Err(error) if error.code() == 404 => return Ok(None),
         found => found.with_context(|| format!("reading the Secret {SECRET}"))?,
     };
-    let text = STANDARD.decode(Secret::of(&found).data().get("location").unwrap_or_default()).unwrap_or_default();
+    let text = STANDARD
+        .decode(Secret::of(&found).data().get("location").unwrap_or_default())
+        .unwrap_or_default();
     Ok(Some(api_json::from_slice(&text).unwrap_or_default()))
 }
 
@@ -161,7 +178,10 @@ pub async fn publish(client: &Client, args: &Args, installation: &Installation) 
 
 /// Keeps [`SECRET`] current for a downgrade, but gives its readers no keys that they did not have.
 pub async fn publish_without_new_keys(client: &Client, installation: &Installation) -> Result<()> {
-    let known = published(client).await?.map(|location| location.variables).filter(|it| *it == stored_variables());
+    let known = published(client)
+        .await?
+        .map(|location| location.variables)
+        .filter(|it| *it == stored_variables());
     store(client, installation, known.unwrap_or_default()).await
 }
 
@@ -169,8 +189,7 @@ pub async fn publish_without_new_keys(client: &Client, installation: &Installati
 async fn store(client: &Client, installation: &Installation, variables: Variables) -> Result<()> {
     let mut location = SharedLocation { settings: installation.server_settings.clone(), variables };
     location.settings.retain(|key, _| is_backup_setting(key));
-    let secret =
-        json!({"metadata": {"name": SECRET}, "data": {"location": STANDARD.encode(api_json::to_vec(&location)?)}});
+    let secret = json!({"metadata": {"name": SECRET}, "data": {"location": STANDARD.encode(api_json::to_vec(&location)?)}});
     let written = match published(client).await? {
         Some(present) if present == location => return Ok(()),
         Some(_) => client.update(&format!("{SECRETS}/{SECRET}"), &secret).await,
@@ -183,7 +202,9 @@ async fn store(client: &Client, installation: &Installation, variables: Variable
 pub async fn read_published(client: &Client) -> Result<SettingsBundle> {
     let SharedLocation { mut settings, variables } = published(client).await?.unwrap_or_default();
     settings.retain(|key, _| is_backup_setting(key));
-    if let Some(path) = settings.values().flatten().chain(variables.get("AWS_CA_BUNDLE")).find(|it| is_missing(it)) {
+    if let Some(path) =
+        settings.values().flatten().chain(variables.get("AWS_CA_BUNDLE")).find(|it| is_missing(it))
+    {
         warn_of_no_access(path);
         return Ok(SettingsBundle::default());
     }
@@ -201,7 +222,9 @@ pub fn keep_usable(bundle: &mut SettingsBundle, own: &Settings) {
         bundle.values.remove("backup-to");
     }
     if has_own_drop_in() {
-        bundle.variables.retain(|name, _| VARIABLES.iter().any(|(known, key)| known == name && !key.is_empty()));
+        bundle.variables.retain(|name, _| {
+            VARIABLES.iter().any(|(known, key)| known == name && !key.is_empty())
+        });
     }
 }
 

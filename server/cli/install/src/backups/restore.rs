@@ -22,7 +22,9 @@ use super::location::{setting, stored_variables};
 use super::saved_settings;
 use super::unfinished::{UNFINISHED, UnfinishedRestore, is_unfinished, tolerate};
 use crate::args::Args;
-use crate::layout::{API_PORT, BACKUPS, ETC, Installation, PEER_PORT, SERVER_SETTINGS, STATE, TLS, USER};
+use crate::layout::{
+    API_PORT, BACKUPS, ETC, Installation, PEER_PORT, SERVER_SETTINGS, STATE, TLS, USER,
+};
 use crate::reconfigure::cluster_change;
 use crate::steps::{Steps, output, own_program};
 use crate::{master, preflight, units};
@@ -53,7 +55,9 @@ pub fn stage(args: &mut Args) -> Result<Option<StagedCluster>> {
     let data_dir = earlier.as_ref().map_or(chosen_dir, Installation::data_dir);
     let cluster = Identity::read(&data_dir).ok().flatten().map(|identity| identity.cluster);
     let is_placed = match &unfinished {
-        Some(begun) => begun.is_continued_by(&args.restore)? && cluster.as_ref() == Some(&begun.cluster),
+        Some(begun) => {
+            begun.is_continued_by(&args.restore)? && cluster.as_ref() == Some(&begun.cluster)
+        }
         None => false,
     };
     let is_configured = Path::new(SERVER_SETTINGS).exists();
@@ -65,20 +69,23 @@ pub fn stage(args: &mut Args) -> Result<Option<StagedCluster>> {
         }
         return Ok(None);
     }
-    let source = args.restore.source.clone().context("a restore was interrupted: run its command again")?;
+    let source =
+        args.restore.source.clone().context("a restore was interrupted: run its command again")?;
     ensure!(
         earlier.as_ref().is_none_or(|it| it.is_master),
         "this machine is a node: restore on a master or a new machine"
     );
     let has_keys = is_configured || Path::new(TLS).join("ca.key").exists();
-    let can_change =
-        unfinished.is_none() && !args.restore.drill && earlier.as_ref().is_some_and(cluster_change::is_possible);
+    let can_change = unfinished.is_none()
+        && !args.restore.drill
+        && earlier.as_ref().is_some_and(cluster_change::is_possible);
     ensure!(
         !args.restore.replaces_keys() || unfinished.is_some() || !has_keys || can_change,
         "this machine would keep the CA that it has: run this command on another one"
     );
     // Only a master writes a log, so a state without one is what an interrupted restore has left.
-    let has_data = data_dir.join("log").exists() || (unfinished.is_none() && data_dir.join("state").exists());
+    let has_data =
+        data_dir.join("log").exists() || (unfinished.is_none() && data_dir.join("state").exists());
     ensure!(
         !has_data && !units::is_active(units::MASTER),
         "this machine has a cluster, and a restore never overwrites one. To replace it, run \
@@ -86,13 +93,20 @@ pub fn stage(args: &mut Args) -> Result<Option<StagedCluster>> {
          move {} away, and run this command again",
         data_dir.display()
     );
-    let name =
-        earlier.as_ref().map(|it| it.name.clone()).or(args.name.clone()).unwrap_or_else(server_kubelet::hostname);
+    let name = earlier
+        .as_ref()
+        .map(|it| it.name.clone())
+        .or(args.name.clone())
+        .unwrap_or_else(server_kubelet::hostname);
     let address = match earlier.as_ref().filter(|it| it.is_established()) {
         Some(earlier) => args.address.unwrap_or(earlier.address),
         None => preflight::choose_address(args)?,
     };
-    let member = format!("1={name},{},{}", SocketAddr::new(address, PEER_PORT), SocketAddr::new(address, API_PORT));
+    let member = format!(
+        "1={name},{},{}",
+        SocketAddr::new(address, PEER_PORT),
+        SocketAddr::new(address, API_PORT)
+    );
     let mut staged = StagedCluster {
         directory: staging_directory(&data_dir)?,
         source,
@@ -136,14 +150,20 @@ fn remove_unset(args: &mut Args) {
 
 /// A private directory beside the data directory. Those of killed restores are removed, because they hold keys.
 fn staging_directory(data_dir: &Path) -> Result<TempDir> {
-    let parent = data_dir.ancestors().skip(1).find(|it| it.is_dir()).context("data-dir must be an absolute path")?;
+    let parent = data_dir
+        .ancestors()
+        .skip(1)
+        .find(|it| it.is_dir())
+        .context("data-dir must be an absolute path")?;
     for entry in fs::read_dir(parent)?.flatten() {
         if entry.file_name().to_string_lossy().starts_with(STAGING_PREFIX) {
             fs::remove_dir_all(entry.path())?;
         }
     }
-    let created =
-        tempfile::Builder::new().prefix(STAGING_PREFIX).permissions(Permissions::from_mode(0o700)).tempdir_in(parent);
+    let created = tempfile::Builder::new()
+        .prefix(STAGING_PREFIX)
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir_in(parent);
     created.with_context(|| format!("creating a directory in {}", parent.display()))
 }
 
@@ -164,7 +184,8 @@ impl StagedCluster {
 
     fn read_backup(&self, args: &Args, member: &str) -> Result<()> {
         let given = &args.restore;
-        let has_own_keys = given.passphrase_file.is_none() && Path::new(TLS).join("secrets.key").exists();
+        let has_own_keys =
+            given.passphrase_file.is_none() && Path::new(TLS).join("secrets.key").exists();
         let cluster_id = format!("{:016x}", rand::random::<u64>());
         let flags = [
             ("member", Some(member)),
@@ -174,23 +195,37 @@ impl StagedCluster {
             ("at", given.at.as_deref()),
             ("from-cluster", given.from_cluster.as_deref()),
         ];
-        let of_store =
-            ["s3-endpoint", "s3-region", "s3-ca", "s3-metadata-endpoint"].map(|key| (key, setting(args, key)));
+        let of_store = ["s3-endpoint", "s3-region", "s3-ca", "s3-metadata-endpoint"]
+            .map(|key| (key, setting(args, key)));
         let mut command = Command::new(own_program());
         command.args(["snapshot", "restore", "--output=json"]);
         command.args(given.nearest.then_some("--nearest")).args(given.drill.then_some("--drill"));
         command.args(given.replaces_keys().then_some("--new-ca"));
         command.arg("--data-dir").arg(self.path("data")).arg("--keys-dir").arg(self.path("keys"));
+        command.args(
+            flags
+                .into_iter()
+                .chain(of_store)
+                .filter_map(|(flag, value)| Some(format!("--{flag}={}", value?))),
+        );
         command
-            .args(flags.into_iter().chain(of_store).filter_map(|(flag, value)| Some(format!("--{flag}={}", value?))));
-        command.args(given.without_secrets.then_some("--without-secrets")).args(["--", &self.source]);
+            .args(given.without_secrets.then_some("--without-secrets"))
+            .args(["--", &self.source]);
         if std::env::var_os("AWS_ACCESS_KEY_ID").is_none() {
             command.envs(stored_variables());
         }
-        let done = command.stdin(Stdio::inherit()).stderr(Stdio::inherit()).output().context("reading the backup")?;
+        let done = command
+            .stdin(Stdio::inherit())
+            .stderr(Stdio::inherit())
+            .output()
+            .context("reading the backup")?;
         ensure!(done.status.success(), "the backup was not restored, and nothing was changed");
         let summary: Value = api_json::from_slice(&done.stdout)?;
-        say!("The backup has {} keys of {}.", summary["keys"], summary["from"].as_str().unwrap_or_default());
+        say!(
+            "The backup has {} keys of {}.",
+            summary["keys"],
+            summary["from"].as_str().unwrap_or_default()
+        );
         if let Some(time) = summary["trustAsOf"].as_str() {
             say!("The backups know the CA and the revocations as of {time}.");
         }
@@ -210,9 +245,12 @@ impl StagedCluster {
     fn check_named_files(&self, args: &Args) -> Result<()> {
         for (key, value) in &args.server_settings {
             let file = Path::new(value);
-            let is_saved =
-                |(from, to): (&str, &str)| file.strip_prefix(from).is_ok_and(|name| self.path(to).join(name).exists());
-            if file.is_absolute() && ClusterSetting::find(key).is_some_and(|setting| setting.names_files()) {
+            let is_saved = |(from, to): (&str, &str)| {
+                file.strip_prefix(from).is_ok_and(|name| self.path(to).join(name).exists())
+            };
+            if file.is_absolute()
+                && ClusterSetting::find(key).is_some_and(|setting| setting.names_files())
+            {
                 ensure!(
                     file.exists()
                         || is_created(file)
@@ -227,11 +265,15 @@ impl StagedCluster {
     /// Moves everything into place. It can be repeated after an interruption.
     pub fn place(self, steps: &Steps, installation: &Installation) -> Result<()> {
         let data_dir = installation.data_dir().display().to_string();
-        if !steps.begin(format_args!("restore the keys into {TLS}, and the objects into {data_dir}")) {
+        if !steps
+            .begin(format_args!("restore the keys into {TLS}, and the objects into {data_dir}"))
+        {
             return Ok(());
         }
-        let identity = Identity::read(&self.path("data"))?.context("the restored data has no identity")?;
-        UnfinishedRestore { cluster: identity.cluster.clone(), flags: self.flags.clone() }.write(steps)?;
+        let identity =
+            Identity::read(&self.path("data"))?.context("the restored data has no identity")?;
+        UnfinishedRestore { cluster: identity.cluster.clone(), flags: self.flags.clone() }
+            .write(steps)?;
         steps.save(installation)?;
         master::add_user(steps)?;
         output(&["install", "--directory", "--mode=700", TLS, &data_dir])?;
@@ -247,8 +289,11 @@ impl StagedCluster {
         give_to_master(TLS)?;
         give_to_master(&data_dir)?;
         // The lost master's user may have had another id. A network file system may refuse.
-        let backups =
-            installation.server_settings.get("backup-to").and_then(|it| it.last()).map_or(BACKUPS, String::as_str);
+        let backups = installation
+            .server_settings
+            .get("backup-to")
+            .and_then(|it| it.last())
+            .map_or(BACKUPS, String::as_str);
         if Path::new(backups) == Path::new(&self.source)
             && Path::new(backups).is_dir()
             && let Err(error) = give_to_master(backups)
@@ -268,7 +313,8 @@ impl StagedCluster {
             let path = format!("{ETC}/{name}");
             let is_named = all.iter().any(|(other, text)| other != name && text.contains(name));
             // A stolen recovery key has the upgrade key. The installation creates another.
-            if self.flags.replaces_keys() && ["upgrade.key", "upgrade.pub"].contains(&name.as_str()) {
+            if self.flags.replaces_keys() && ["upgrade.key", "upgrade.pub"].contains(&name.as_str())
+            {
                 continue;
             }
             if name == "upgrade.key" {
@@ -291,17 +337,31 @@ impl StagedCluster {
 
 /// Whether the installation creates this key or certificate, if the backup lacks it.
 fn is_created(file: &Path) -> bool {
-    ["admin", "apiserver", "ca", "peer"].iter().any(|stem| file.with_extension("") == Path::new(TLS).join(stem))
+    ["admin", "apiserver", "ca", "peer"]
+        .iter()
+        .any(|stem| file.with_extension("") == Path::new(TLS).join(stem))
 }
 
 /// The names and texts of the files in a directory, if it exists.
 fn files(directory: &Path) -> Result<Vec<(String, String)>> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten().filter(|entry| entry.path().is_file());
-    entries.map(|it| Ok((it.file_name().to_string_lossy().into_owned(), fs::read_to_string(it.path())?))).collect()
+    let entries = fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter(|entry| entry.path().is_file());
+    entries
+        .map(|it| {
+            Ok((it.file_name().to_string_lossy().into_owned(), fs::read_to_string(it.path())?))
+        })
+        .collect()
 }
 
 fn write_missing(steps: &Steps, path: &str, text: &str, mode: u32) -> Result<()> {
-    if Path::new(path).exists() { Ok(()) } else { steps.write(Path::new(path), text.as_bytes(), mode).map(drop) }
+    if Path::new(path).exists() {
+        Ok(())
+    } else {
+        steps.write(Path::new(path), text.as_bytes(), mode).map(drop)
+    }
 }
 
 fn give_to_master(path: &str) -> Result<()> {

@@ -38,31 +38,44 @@ struct SavedInstallation {
 /// Adds the settings in `directory` to the flags. Those that the user has given count more.
 pub(super) fn apply(directory: &Path, address: IpAddr, args: &mut Args) -> Result<()> {
     let read = |name: &str| fs::read(directory.join(name)).unwrap_or_else(|_| b"{}".to_vec());
-    let mut saved: SavedInstallation =
-        api_json::from_slice(&read("installation.json")).context("the backup's installation.json")?;
-    let mut server =
-        settings_file::parse(&String::from_utf8_lossy(&read("server.yaml"))).context("the backup's server.yaml")?;
+    let mut saved: SavedInstallation = api_json::from_slice(&read("installation.json"))
+        .context("the backup's installation.json")?;
+    let mut server = settings_file::parse(&String::from_utf8_lossy(&read("server.yaml")))
+        .context("the backup's server.yaml")?;
     if args.restore.drill {
-        let of_source = server.remove("backup-to").unwrap_or_default().into_iter().filter(|it| it != BACKUPS);
+        let of_source =
+            server.remove("backup-to").unwrap_or_default().into_iter().filter(|it| it != BACKUPS);
         check_drill_location(
             setting(args, "backup-to").unwrap_or(BACKUPS),
             of_source.chain(args.restore.source.clone()),
         )?;
         // They outlast the drill, and a later restore from this machine's directory would take them for the source's successor.
-        add(&mut args.server_settings, [("backup-to".to_owned(), vec![format!("{BACKUPS}/drill")])].into());
+        add(
+            &mut args.server_settings,
+            [("backup-to".to_owned(), vec![format!("{BACKUPS}/drill")])].into(),
+        );
         server.retain(|key, _| !CLAIMED_ADDRESSES.contains(&key.as_str()));
         saved.shared.virtual_address = None;
     }
     // Earlier backups have that file, so the stolen key would lead to the new one.
-    if args.restore.new_ca && server.remove(PASSPHRASE).is_some() && setting(args, PASSPHRASE).is_none() {
-        say!("warning: the old key reveals the passphrase, so the setting {PASSPHRASE} is not restored");
+    if args.restore.new_ca
+        && server.remove(PASSPHRASE).is_some()
+        && setting(args, PASSPHRASE).is_none()
+    {
+        say!(
+            "warning: the old key reveals the passphrase, so the setting {PASSPHRASE} is not restored"
+        );
     }
     let ranges = |key: &str, shared: &Vec<String>| {
         let texts = server.get(key).unwrap_or(shared).iter().flat_map(|text| text.split(','));
-        texts.map(str::parse).collect::<Result<Vec<_>, _>>().with_context(|| format!("the backup's {key}"))
+        texts
+            .map(str::parse)
+            .collect::<Result<Vec<_>, _>>()
+            .with_context(|| format!("the backup's {key}"))
     };
     args.cluster_cidr = ranges("cluster-cidr", &saved.shared.cluster_cidr)?;
-    args.service_cluster_ip_range = ranges("service-cluster-ip-range", &saved.shared.service_cluster_ip_range)?;
+    args.service_cluster_ip_range =
+        ranges("service-cluster-ip-range", &saved.shared.service_cluster_ip_range)?;
     let configured = server.get("virtual-address").and_then(|values| values.last()?.parse().ok());
     args.virtual_address = args.virtual_address.or(configured).or(saved.shared.virtual_address);
     args.names.retain(|name| !saved.shared.names.contains(name));
@@ -75,15 +88,22 @@ pub(super) fn apply(directory: &Path, address: IpAddr, args: &mut Args) -> Resul
             *url = format!("{scheme}://{}", SocketAddr::new(address, socket.port()));
         }
     }
-    if let Some(location) = server.remove("backup-to").and_then(|mut values| values.pop()).filter(|it| it != BACKUPS) {
+    if let Some(location) =
+        server.remove("backup-to").and_then(|mut values| values.pop()).filter(|it| it != BACKUPS)
+    {
         if location.contains("://") || Path::new(&location).is_dir() {
             server.insert("backup-to".to_owned(), vec![location]);
         } else {
-            say!("warning: this machine has no {location}, so the setting backup-to is not restored");
+            say!(
+                "warning: this machine has no {location}, so the setting backup-to is not restored"
+            );
         }
     }
-    let is_restored = |key: &str| ClusterSetting::find(key).is_some() || OF_ONLY_MASTER.contains(&key);
-    for key in saved.server_settings.keys().filter(|key| !is_restored(key) && setting(args, key).is_none()) {
+    let is_restored =
+        |key: &str| ClusterSetting::find(key).is_some() || OF_ONLY_MASTER.contains(&key);
+    for key in
+        saved.server_settings.keys().filter(|key| !is_restored(key) && setting(args, key).is_none())
+    {
         say!("The setting {key} belongs to the lost machine, and is not restored.");
     }
     server.retain(|key, _| is_restored(key));
@@ -100,7 +120,8 @@ pub(super) fn apply(directory: &Path, address: IpAddr, args: &mut Args) -> Resul
 fn check_drill_location(own: &str, of_source: impl IntoIterator<Item = String>) -> Result<()> {
     for source in of_source {
         ensure!(
-            !resolve(own).starts_with(resolve(&source)) && !resolve(&source).starts_with(resolve(own)),
+            !resolve(own).starts_with(resolve(&source))
+                && !resolve(&source).starts_with(resolve(own)),
             "a drill writes nothing to {source}, but its backups would go to {own}: give it another location with \
              --server-setting backup-to=DIRECTORY"
         );
@@ -130,20 +151,28 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join("server.yaml"), saved).unwrap();
         let command = Args::augment_args(clap::Command::new("install")).no_binary_name(true);
-        let mut args = Args::from_arg_matches(&command.try_get_matches_from(flags.split(' ')).unwrap()).unwrap();
+        let mut args =
+            Args::from_arg_matches(&command.try_get_matches_from(flags.split(' ')).unwrap())
+                .unwrap();
         apply(directory.path(), [192, 0, 2, 1].into(), &mut args).map(|()| args)
     }
 
     #[test]
     fn a_drill_takes_no_location_or_address_of_its_source() {
-        let applied =
-            |flags: &str| apply_to("{backup-to: 's3://b/p', virtual-address: 192.0.2.9, backup-keep: 9}", flags);
+        let applied = |flags: &str| {
+            apply_to("{backup-to: 's3://b/p', virtual-address: 192.0.2.9, backup-keep: 9}", flags)
+        };
         let restore = applied("--restore=s3://b/p").unwrap();
-        assert!(setting(&restore, "backup-to") == Some("s3://b/p") && restore.virtual_address.is_some());
+        assert!(
+            setting(&restore, "backup-to") == Some("s3://b/p") && restore.virtual_address.is_some()
+        );
         let drill = applied("--restore=s3://b/p --drill").unwrap();
         assert_eq!(
             drill.server_settings,
-            [("backup-to".to_owned(), format!("{BACKUPS}/drill")), ("backup-keep".to_owned(), "9".to_owned())]
+            [
+                ("backup-to".to_owned(), format!("{BACKUPS}/drill")),
+                ("backup-keep".to_owned(), "9".to_owned())
+            ]
         );
         assert_eq!(drill.virtual_address, None);
         assert!(applied("--restore=copy --drill --server-setting=backup-to=s3://b/p/").is_err());

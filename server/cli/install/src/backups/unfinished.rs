@@ -26,7 +26,8 @@ impl UnfinishedRestore {
 
     /// Release 0.3.0 records only the id.
     fn parse(text: String) -> Self {
-        api_json::from_slice(text.as_bytes()).unwrap_or(Self { cluster: text, flags: RestoreArgs::default() })
+        api_json::from_slice(text.as_bytes())
+            .unwrap_or(Self { cluster: text, flags: RestoreArgs::default() })
     }
 
     pub(super) fn write(&self, steps: &Steps) -> Result<()> {
@@ -73,7 +74,9 @@ mod tests {
     #[test]
     fn only_the_same_request_continues_a_restore() {
         let plain = || RestoreArgs { source: Some("backups".to_owned()), ..RestoreArgs::default() };
-        let written = api_json::to_vec(&UnfinishedRestore { cluster: "1".to_owned(), flags: plain() }).unwrap();
+        let written =
+            api_json::to_vec(&UnfinishedRestore { cluster: "1".to_owned(), flags: plain() })
+                .unwrap();
         let unfinished = UnfinishedRestore::parse(String::from_utf8(written).unwrap());
         for (given, expected) in [
             (plain(), Some(true)),

@@ -16,7 +16,10 @@ const LIMIT: Duration = Duration::from_secs(40);
 /// Asks the master at this address. A failure is only a warning: the cluster serves, and the master keeps trying.
 pub async fn print(address: &str) {
     if let Err(error) = wait_until(LIMIT, async || print_if_known(address).await).await {
-        say!("warning: backups are not confirmed yet: {}. Check them with `trireme doctor`.", error.root_cause());
+        say!(
+            "warning: backups are not confirmed yet: {}. Check them with `trireme doctor`.",
+            error.root_cause()
+        );
     }
 }
 
@@ -34,7 +37,11 @@ async fn print_if_known(address: &str) -> Result<()> {
         return Ok(());
     }
     ensure!(!backups.is_starting, "the first one is still being written");
-    let state = if report.writes_backups() { backups.restorable() } else { "this master can write there".to_owned() };
+    let state = if report.writes_backups() {
+        backups.restorable()
+    } else {
+        "this master can write there".to_owned()
+    };
     say!("Backups in {place}: {state}.");
     Ok(())
 }

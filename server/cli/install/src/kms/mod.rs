@@ -59,8 +59,10 @@ pub async fn print_check(steps: &Steps, access: api_kube::Options) -> Result<()>
 
 /// Whether this machine belongs to the cluster whose keys are in `restored`, and its KMS does not decrypt its `secrets.key`.
 pub fn has_locked_keys(restored: &Path) -> bool {
-    let [present_ca, restored_ca] = [Path::new(TLS), restored].map(|directory| fs::read(directory.join("ca.crt")).ok());
-    present_ca == restored_ca && Keyring::open(&Path::new(TLS).join("secrets.key")).is_err_and(|it| it.is::<KmsError>())
+    let [present_ca, restored_ca] =
+        [Path::new(TLS), restored].map(|directory| fs::read(directory.join("ca.crt")).ok());
+    present_ca == restored_ca
+        && Keyring::open(&Path::new(TLS).join("secrets.key")).is_err_and(|it| it.is::<KmsError>())
 }
 
 /// Makes room for the restored `secrets.key`. The locked file is kept, because the KMS may return.

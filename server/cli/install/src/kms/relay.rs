@@ -18,7 +18,8 @@ use crate::units;
 /// The beginning of the names of the relays' units.
 const UNIT_PREFIX: &str = "trireme-kms-";
 /// Where distributions install the relay's program.
-const PROGRAMS: [&str; 2] = ["/usr/lib/systemd/systemd-socket-proxyd", "/lib/systemd/systemd-socket-proxyd"];
+const PROGRAMS: [&str; 2] =
+    ["/usr/lib/systemd/systemd-socket-proxyd", "/lib/systemd/systemd-socket-proxyd"];
 
 /// Starts the relay for a plugin that the file `config` names.
 pub(super) fn start(steps: &Steps, plugin: &KmsPlugin, config: &Path) -> Result<()> {
@@ -27,7 +28,8 @@ pub(super) fn start(steps: &Steps, plugin: &KmsPlugin, config: &Path) -> Result<
     let name = plugin.relay_name();
     let listener = format!("{name}.socket");
     // A master that can edit the file must not get root's access to any other socket by it.
-    let is_trusted = units::path(&listener).exists() || is_roots(config) || plugin.current_key_id().is_ok();
+    let is_trusted =
+        units::path(&listener).exists() || is_roots(config) || plugin.current_key_id().is_ok();
     // Unit files give other characters a meaning.
     let is_plain = socket.chars().all(|it| it.is_ascii_alphanumeric() || "/._-+@:".contains(it));
     let program = PROGRAMS.into_iter().find(|program| Path::new(program).exists());
@@ -50,7 +52,8 @@ pub(super) fn start(steps: &Steps, plugin: &KmsPlugin, config: &Path) -> Result<
          CapabilityBoundingSet=CAP_DAC_OVERRIDE\nNoNewPrivileges=true\nProtectSystem=strict\nRestrictAddressFamilies=AF_UNIX\n"
     );
     let mut has_changed = steps.write(&units::path(&listener), socket_unit.as_bytes(), 0o644)?;
-    has_changed |= steps.write(&units::path(&format!("{name}.service")), service_unit.as_bytes(), 0o644)?;
+    has_changed |=
+        steps.write(&units::path(&format!("{name}.service")), service_unit.as_bytes(), 0o644)?;
     if has_changed || !units::is_active(&listener) {
         steps.run(&["systemctl", "enable", "--quiet", "--now", &listener])?;
     }
@@ -72,7 +75,12 @@ pub fn remove_others(steps: &Steps, kept: &[KmsPlugin]) -> Result<()> {
         {
             steps.run(&["systemctl", "disable", "--quiet", "--now", &listener])?;
             let service = entry.path().with_extension("service");
-            steps.run(&["rm", "--force", &service.to_string_lossy(), &entry.path().to_string_lossy()])?;
+            steps.run(&[
+                "rm",
+                "--force",
+                &service.to_string_lossy(),
+                &entry.path().to_string_lossy(),
+            ])?;
         }
     }
     Ok(())

@@ -17,7 +17,8 @@ use crate::steps::{Steps, wait_until};
 
 pub fn check_name(name: &str) -> Result<()> {
     let host = name.strip_prefix("*.").unwrap_or(name).to_ascii_lowercase().replace('_', "-");
-    let is_valid = name.parse::<IpAddr>().is_ok() || api_kinds::names::dns1123_subdomain(&host).is_empty();
+    let is_valid =
+        name.parse::<IpAddr>().is_ok() || api_kinds::names::dns1123_subdomain(&host).is_empty();
     ensure!(is_valid, "--san {name:?} must be a DNS name or an IP address, without scheme or port");
     Ok(())
 }
@@ -27,7 +28,12 @@ fn read() -> Result<CertifiedKey> {
 }
 
 /// Adds the names of `--san`, and a new address.
-pub fn update(steps: &Steps, args: &Args, earlier: &Installation, next: &Installation) -> Result<()> {
+pub fn update(
+    steps: &Steps,
+    args: &Args,
+    earlier: &Installation,
+    next: &Installation,
+) -> Result<()> {
     let mut wanted = args.names.clone();
     if next.address != earlier.address {
         wanted.push(next.address.to_string());
@@ -41,7 +47,9 @@ pub fn update(steps: &Steps, args: &Args, earlier: &Installation, next: &Install
     let old = read()?;
     let (mut names, issuer) = names_and_issuer(&old.cert_pem)?;
     let path = Path::new(TLS).join("apiserver.crt");
-    if add_names(&mut names, &wanted) && steps.begin(format_args!("add {} to {}", wanted.join(", "), path.display())) {
+    if add_names(&mut names, &wanted)
+        && steps.begin(format_args!("add {} to {}", wanted.join(", "), path.display()))
+    {
         let authority = master::authority()?;
         let new = authority.certify(&old.key_pem, &Subject::api_server(&names), VALIDITY)?;
         if issuer != authority.own.subject {
@@ -58,7 +66,10 @@ pub async fn publish(args: &Args, installation: &Installation) -> Result<()> {
     let is_published = async || {
         let report: MasterReport = api_json::from_value(client.get(report::PATH).await?)?;
         let written = CertificateInfo::read("apiserver", &read()?.cert_pem)?;
-        ensure!(report.certificates.contains(&written), "the master has not loaded its new certificate");
+        ensure!(
+            report.certificates.contains(&written),
+            "the master has not loaded its new certificate"
+        );
         master::publish_names(&client, &args.names).await
     };
     wait_until(args.timeout, is_published).await

@@ -15,7 +15,9 @@ use trireme_upgrade::TRUSTED_KEYS;
 
 use super::rejoin;
 use crate::args::{Args, JoinToken};
-use crate::layout::{ETC, Installation, NODE_SETTINGS, SERVER_SETTINGS, Settings, TLS, UPGRADE_KEY};
+use crate::layout::{
+    ETC, Installation, NODE_SETTINGS, SERVER_SETTINGS, Settings, TLS, UPGRADE_KEY,
+};
 use crate::steps::Steps;
 use crate::units;
 
@@ -24,7 +26,9 @@ const SET_ASIDE: &str = "set-aside-";
 
 /// Whether an installation may change its cluster. A replaced kubelet's settings and certificates cannot be made again.
 pub fn is_possible(installation: &Installation) -> bool {
-    installation.is_master && installation.is_established() && installation.kubelet_kubeconfig.is_none()
+    installation.is_master
+        && installation.is_established()
+        && installation.kubelet_kubeconfig.is_none()
 }
 
 /// Whether the command joins a master to a cluster with another CA. Then, or to repeat a change, it completes the flags.
@@ -38,8 +42,8 @@ pub async fn prepare_join(args: &mut Args) -> Result<bool> {
     );
 
     let mut entries = fs::read_dir(ETC)?.flatten();
-    let is_repeated =
-        !earlier.is_established() && entries.any(|it| it.file_name().to_string_lossy().starts_with(SET_ASIDE));
+    let is_repeated = !earlier.is_established()
+        && entries.any(|it| it.file_name().to_string_lossy().starts_with(SET_ASIDE));
     if is_change || is_repeated {
         keep_machine_choices(&earlier, args);
     }
@@ -49,7 +53,9 @@ pub async fn prepare_join(args: &mut Args) -> Result<bool> {
 async fn has_other_ca(args: &Args) -> bool {
     let Ok(own) = fs::read_to_string(Path::new(TLS).join("ca.crt")) else { return false };
     match &args.token {
-        Some(JoinToken::Master(token)) => token.authority(&args.join).await.is_ok_and(|ca| !share_a_ca(&ca, &own)),
+        Some(JoinToken::Master(token)) => {
+            token.authority(&args.join).await.is_ok_and(|ca| !share_a_ca(&ca, &own))
+        }
         Some(JoinToken::Node(token)) => other_ca(token, &args.join, &own).await.is_some(),
         None => false,
     }
@@ -91,20 +97,27 @@ pub fn set_aside(steps: &Steps, args: &Args) -> Result<()> {
 
     let data_dir = earlier.data_dir();
     let old_data = rejoin::aside_directory(&data_dir);
-    if data_dir.exists() && steps.begin(format_args!("keep any earlier data in {}", old_data.display())) {
+    if data_dir.exists()
+        && steps.begin(format_args!("keep any earlier data in {}", old_data.display()))
+    {
         rejoin::set_aside(&data_dir, &old_data)
             .with_context(|| format!("moving the data to {}", old_data.display()))?;
     }
 
     let mut paths = Vec::new();
     if earlier.is_node {
-        paths.extend([earlier.node_tls_dir(), earlier.root_dir().join(trireme_agent::LINEAGE_FILE)]);
+        paths
+            .extend([earlier.node_tls_dir(), earlier.root_dir().join(trireme_agent::LINEAGE_FILE)]);
     }
     // The keys are last: as long as they are in place, a repeated command gets here again.
     paths.extend(
-        [NODE_SETTINGS, SERVER_SETTINGS, kubeconfig::INSTALLED, UPGRADE_KEY, TRUSTED_KEYS, TLS].map(PathBuf::from),
+        [NODE_SETTINGS, SERVER_SETTINGS, kubeconfig::INSTALLED, UPGRADE_KEY, TRUSTED_KEYS, TLS]
+            .map(PathBuf::from),
     );
     steps.run(&["mkdir", "--mode=700", &aside])?;
     steps.save(&Installation { is_complete: false, ..earlier })?;
-    paths.iter().filter(|path| path.exists()).try_for_each(|path| steps.run(&["mv", &path.to_string_lossy(), &aside]))
+    paths
+        .iter()
+        .filter(|path| path.exists())
+        .try_for_each(|path| steps.run(&["mv", &path.to_string_lossy(), &aside]))
 }

@@ -24,8 +24,15 @@ use crate::steps::Steps;
 use crate::{cluster_settings, master, preflight, settings, settings_file, units};
 
 /// With another value the master or the node would start without its data, or beside its running containers.
-const PERMANENT: [&str; 7] =
-    ["cgroup-driver", "cgroup-root", "container-runtime-endpoint", "data-dir", "pod-logs-dir", "replica", "root-dir"];
+const PERMANENT: [&str; 7] = [
+    "cgroup-driver",
+    "cgroup-root",
+    "container-runtime-endpoint",
+    "data-dir",
+    "pod-logs-dir",
+    "replica",
+    "root-dir",
+];
 
 /// An address that was given up stays silent. A distant machine answers within this, even if two packets are lost.
 const CONNECT_LIMIT: Duration = Duration::from_secs(4);
@@ -46,11 +53,19 @@ fn copy_of(file: &str) -> PathBuf {
 }
 
 fn remove_copies() -> std::io::Result<()> {
-    [RECORD, SERVER_SETTINGS, NODE_SETTINGS].map(copy_of).iter().filter(|it| it.exists()).try_for_each(fs::remove_file)
+    [RECORD, SERVER_SETTINGS, NODE_SETTINGS]
+        .map(copy_of)
+        .iter()
+        .filter(|it| it.exists())
+        .try_for_each(fs::remove_file)
 }
 
 /// Applies the flags to an installation and its files. A new installation needs nothing.
-pub async fn begin<'a>(steps: &'a Steps, args: &Args, installation: &mut Installation) -> Result<Change<'a>> {
+pub async fn begin<'a>(
+    steps: &'a Steps,
+    args: &Args,
+    installation: &mut Installation,
+) -> Result<Change<'a>> {
     let mut change = Change { steps, units: Vec::new(), can_revert: false };
     if Installation::read()?.as_ref() != Some(installation) || !installation.is_established() {
         return Ok(change);
@@ -58,10 +73,17 @@ pub async fn begin<'a>(steps: &'a Steps, args: &Args, installation: &mut Install
     let earlier = installation.clone();
     *installation = with_flags(args, &earlier).context("nothing was changed")?;
     let edits = edited_files(args, &earlier, installation).context("nothing was changed")?;
-    let membership = || raft_node::Identity::read(&earlier.data_dir()).ok().flatten().map(|it| (it.cluster, it.member));
+    let membership = || {
+        raft_node::Identity::read(&earlier.data_dir())
+            .ok()
+            .flatten()
+            .map(|it| (it.cluster, it.member))
+    };
     let earlier_membership = membership();
     match &args.token {
-        Some(JoinToken::Master(token)) => rejoin::master(steps, args, token, &earlier, installation).await?,
+        Some(JoinToken::Master(token)) => {
+            rejoin::master(steps, args, token, &earlier, installation).await?
+        }
         Some(JoinToken::Node(token)) => rejoin::node(steps, args, token, &earlier).await?,
         None => {}
     }
@@ -71,33 +93,48 @@ pub async fn begin<'a>(steps: &'a Steps, args: &Args, installation: &mut Install
     for (file, text) in &edits {
         for original in [RECORD, file] {
             if !steps.is_dry_run && !copy_of(original).exists() {
-                fs::hard_link(original, copy_of(original)).with_context(|| format!("keeping a copy of {original}"))?;
+                fs::hard_link(original, copy_of(original))
+                    .with_context(|| format!("keeping a copy of {original}"))?;
             }
         }
         settings_file::replace(steps, file, text)?;
     }
-    if Path::new(SERVER_SETTINGS).exists() && args.token.is_some() && membership() != earlier_membership {
+    if Path::new(SERVER_SETTINGS).exists()
+        && args.token.is_some()
+        && membership() != earlier_membership
+    {
         cluster_settings::receive_again(steps, args, installation).await?;
         // A cluster that was restored in another network has another virtual address.
         update_addresses(steps, args, &earlier, installation)?;
     }
-    let is_pending = |file: &str| copy_of(file).exists() || edits.iter().any(|(edited, _)| *edited == file);
-    change.units = FILES.into_iter().filter(|(_, file)| is_pending(file)).map(|(unit, _)| unit).collect();
+    let is_pending =
+        |file: &str| copy_of(file).exists() || edits.iter().any(|(edited, _)| *edited == file);
+    change.units =
+        FILES.into_iter().filter(|(_, file)| is_pending(file)).map(|(unit, _)| unit).collect();
     if let Ok(text) = fs::read(copy_of(RECORD)) {
         let before: Installation = api_json::from_slice(&text)?;
-        let is_in_place = before.address == installation.address && before.join == installation.join;
+        let is_in_place =
+            before.address == installation.address && before.join == installation.join;
         change.can_revert = before.is_complete && is_in_place && !steps.is_dry_run;
     }
     Ok(change)
 }
 
 /// Brings a master's certificate and root's kubeconfig up to date.
-fn update_addresses(steps: &Steps, args: &Args, earlier: &Installation, next: &Installation) -> Result<()> {
+fn update_addresses(
+    steps: &Steps,
+    args: &Args,
+    earlier: &Installation,
+    next: &Installation,
+) -> Result<()> {
     certificate::update(steps, args, earlier, next)?;
     let Ok(text) = fs::read_to_string(kubeconfig::INSTALLED) else { return Ok(()) };
     let mut text = text.replace(&format!("//{}", earlier.api()), &format!("//{}", next.api()));
     if let Some(address) = earlier.virtual_api() {
-        text = text.replace(&format!("//{address}"), &format!("//{}", next.virtual_api().unwrap_or(next.api())));
+        text = text.replace(
+            &format!("//{address}"),
+            &format!("//{}", next.virtual_api().unwrap_or(next.api())),
+        );
     }
     steps.write(Path::new(kubeconfig::INSTALLED), text.as_bytes(), 0o600).map(drop)
 }
@@ -108,7 +145,8 @@ fn with_flags(args: &Args, earlier: &Installation) -> Result<Installation> {
     next.address = args.address.unwrap_or(earlier.address);
     if next.address != earlier.address {
         let is_own = is_local(next.address) && !next.address.is_unspecified();
-        let is_virtual = earlier.shared.virtual_address.is_some_and(|address| next.address == address);
+        let is_virtual =
+            earlier.shared.virtual_address.is_some_and(|address| next.address == address);
         ensure!(is_own && !is_virtual, "--address {} is not this machine's", next.address);
         refuse_clone(earlier)?;
     } else if earlier.is_node && earlier.kubelet_kubeconfig.is_none() {
@@ -178,16 +216,31 @@ fn check_changeable(key: &str, installation: &Installation) -> Result<()> {
 }
 
 /// The settings files that change, each with its checked new text.
-fn edited_files(args: &Args, earlier: &Installation, next: &Installation) -> Result<Vec<(&'static str, String)>> {
+fn edited_files(
+    args: &Args,
+    earlier: &Installation,
+    next: &Installation,
+) -> Result<Vec<(&'static str, String)>> {
     let mut errors = ConfigErrors::default();
     let mut edits = Vec::new();
     for (file, command, given, [old, new]) in [
-        (SERVER_SETTINGS, "server", &args.server_settings, [earlier, next].map(|it| settings::of_master(it, ""))),
-        (NODE_SETTINGS, "agent", &args.node_settings, [earlier, next].map(|it| settings::of_node(it, None))),
+        (
+            SERVER_SETTINGS,
+            "server",
+            &args.server_settings,
+            [earlier, next].map(|it| settings::of_master(it, "")),
+        ),
+        (
+            NODE_SETTINGS,
+            "agent",
+            &args.node_settings,
+            [earlier, next].map(|it| settings::of_node(it, None)),
+        ),
     ] {
         let derived = old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key));
         let keys = derived.chain(given.iter().map(|(key, _)| key)).chain(&args.unset);
-        let changes: Settings = keys.map(|key| (key.clone(), new.get(key).cloned().unwrap_or_default())).collect();
+        let changes: Settings =
+            keys.map(|key| (key.clone(), new.get(key).cloned().unwrap_or_default())).collect();
         if changes.is_empty() || !Path::new(file).exists() {
             continue;
         }
@@ -219,7 +272,10 @@ impl Change<'_> {
     }
 
     fn revert(&self) -> Result<()> {
-        for file in [SERVER_SETTINGS, NODE_SETTINGS, RECORD].into_iter().filter(|file| copy_of(file).exists()) {
+        for file in [SERVER_SETTINGS, NODE_SETTINGS, RECORD]
+            .into_iter()
+            .filter(|file| copy_of(file).exists())
+        {
             fs::rename(copy_of(file), file).context(file)?;
         }
         // The link to a file that has not changed outlasts its renaming.

@@ -24,7 +24,12 @@ use crate::{master, node_identity, units, upgrade};
 const SET_ASIDE: &str = "before-rejoin-";
 
 /// Prepares a node for a cluster with another CA. The agent joins it when it starts with the token.
-pub async fn node(steps: &Steps, args: &Args, token: &NodeToken, earlier: &Installation) -> Result<()> {
+pub async fn node(
+    steps: &Steps,
+    args: &Args,
+    token: &NodeToken,
+    earlier: &Installation,
+) -> Result<()> {
     if args.join != earlier.join {
         token.authority(&args.join).await.context("nothing was changed")?;
     }
@@ -50,18 +55,25 @@ pub async fn master(
     next: &Installation,
 ) -> Result<()> {
     // Without the file, its first join is still to be completed.
-    if !Path::new(SERVER_SETTINGS).exists() || is_member(token, earlier, next).await.context("nothing was changed")? {
+    if !Path::new(SERVER_SETTINGS).exists()
+        || is_member(token, earlier, next).await.context("nothing was changed")?
+    {
         return Ok(());
     }
     let data_dir = data_dir()?;
     let aside = aside_directory(&data_dir);
     if !steps.is_dry_run && data_dir.join("state").exists() {
-        args.confirmation
-            .ask(&format!("This master will take the cluster's data. Its own moves to {}.", aside.display()))?;
+        args.confirmation.ask(&format!(
+            "This master will take the cluster's data. Its own moves to {}.",
+            aside.display()
+        ))?;
     }
     let was_active = units::is_active(units::MASTER);
     stop(steps, units::MASTER)?;
-    if !steps.begin(format_args!("join the cluster again, and keep any earlier data in {}", aside.display())) {
+    if !steps.begin(format_args!(
+        "join the cluster again, and keep any earlier data in {}",
+        aside.display()
+    )) {
         return Ok(());
     }
     let joined = master::become_member(args, next).await;
@@ -71,14 +83,23 @@ pub async fn master(
     let identity = joined?;
     let shown = data_dir.display().to_string();
     output(&["install", "--directory", "--mode=700", "--owner", USER, "--group", USER, &shown])?;
-    set_aside(&data_dir, &aside).with_context(|| format!("moving the data to {}", aside.display()))?;
+    set_aside(&data_dir, &aside)
+        .with_context(|| format!("moving the data to {}", aside.display()))?;
     identity.write(&data_dir)?;
-    steps.run(&["chown", "--recursive", "--no-dereference", &format!("{USER}:"), TLS, &format!("{shown}/identity")])
+    steps.run(&[
+        "chown",
+        "--recursive",
+        "--no-dereference",
+        &format!("{USER}:"),
+        TLS,
+        &format!("{shown}/identity"),
+    ])
 }
 
 /// By the settings and not by the record, for the administrator may have moved it.
 fn data_dir() -> Result<PathBuf> {
-    let mut settings = settings_file::parse(&fs::read_to_string(SERVER_SETTINGS)?).context(SERVER_SETTINGS)?;
+    let mut settings =
+        settings_file::parse(&fs::read_to_string(SERVER_SETTINGS)?).context(SERVER_SETTINGS)?;
     let path = settings.get_mut("data-dir").and_then(Vec::pop);
     path.map(PathBuf::from).with_context(|| format!("{SERVER_SETTINGS} has no data-dir"))
 }
@@ -91,7 +112,8 @@ fn stop(steps: &Steps, unit: &str) -> Result<()> {
 /// Whether the data directory is that of a member of the cluster at `--join`.
 async fn is_member(token: &Token, earlier: &Installation, next: &Installation) -> Result<bool> {
     let own = [earlier.api().to_string(), next.api().to_string()];
-    let others: Vec<String> = next.join.iter().filter(|address| !own.contains(address)).cloned().collect();
+    let others: Vec<String> =
+        next.join.iter().filter(|address| !own.contains(address)).cloned().collect();
     ensure!(!others.is_empty(), "--join must name another master");
     let access = master::access(others.clone())?;
     let identity = Identity::read(&data_dir()?).ok().flatten();
@@ -101,7 +123,10 @@ async fn is_member(token: &Token, earlier: &Installation, next: &Installation) -
                 share_a_ca(&ca_pem, &access.ca_pem),
                 "this master has the keys of another cluster than the token's"
             );
-            master::cluster_client(access)?.cluster_status().await.context("asking the other masters")
+            master::cluster_client(access)?
+                .cluster_status()
+                .await
+                .context("asking the other masters")
         }
         Err(error) => Err(error),
     };
@@ -110,8 +135,13 @@ async fn is_member(token: &Token, earlier: &Installation, next: &Installation) -
         Err(_) if next.join == earlier.join && identity.is_some() => return Ok(true),
         status => status?,
     };
-    let Some(identity) = identity.filter(|identity| identity.cluster == status.cluster_id) else { return Ok(false) };
-    let is_listed = status.members.iter().any(|member| member.id == identity.member && member.kind() != Kind::Leaving);
+    let Some(identity) = identity.filter(|identity| identity.cluster == status.cluster_id) else {
+        return Ok(false);
+    };
+    let is_listed = status
+        .members
+        .iter()
+        .any(|member| member.id == identity.member && member.kind() != Kind::Leaving);
     if !is_listed || !earlier.join.is_empty() {
         return Ok(is_listed);
     }
@@ -126,9 +156,13 @@ pub(super) fn aside_directory(data_dir: &Path) -> PathBuf {
 
 /// The data directory itself stays, because it may be a mount point.
 pub(super) fn set_aside(data_dir: &Path, aside: &Path) -> std::io::Result<()> {
-    let mut names = fs::read_dir(data_dir)?.map(|entry| Ok(entry?.file_name())).collect::<std::io::Result<Vec<_>>>()?;
+    let mut names = fs::read_dir(data_dir)?
+        .map(|entry| Ok(entry?.file_name()))
+        .collect::<std::io::Result<Vec<_>>>()?;
     // A stock kubelet's local volumes are in `volumes`.
-    names.retain(|name| name != "lost+found" && name != "volumes" && !name.to_string_lossy().starts_with(SET_ASIDE));
+    names.retain(|name| {
+        name != "lost+found" && name != "volumes" && !name.to_string_lossy().starts_with(SET_ASIDE)
+    });
     // The identity is last, so that the rest of the old data never starts under a new one.
     names.sort_by_key(|name| name == "identity");
     if !names.is_empty() {

@@ -35,7 +35,9 @@ use self::plan::Plan;
 use self::static_pod::{PARKED, StaticPod};
 use crate::args::Args;
 use crate::inheritance::Inheritance;
-use crate::layout::{BACKUPS, BINARY, ETC, Installation, KUBECTL_PLUGIN, MANIFESTS, SERVER_SETTINGS, TLS, USER};
+use crate::layout::{
+    BACKUPS, BINARY, ETC, Installation, KUBECTL_PLUGIN, MANIFESTS, SERVER_SETTINGS, TLS, USER,
+};
 use crate::steps::{Steps, output, own_program, wait_until};
 use crate::{master, private_master, settings, units, upgrade};
 
@@ -56,8 +58,8 @@ pub fn is_unfinished() -> bool {
 pub async fn run(args: &mut Args) -> Result<()> {
     ensure!(rustix::process::geteuid().is_root(), "run this as root");
     // A second run would take the first for one that was cut short.
-    let lock =
-        fs::File::open(KUBERNETES).with_context(|| format!("{KUBERNETES}: this machine was not set up by kubeadm"))?;
+    let lock = fs::File::open(KUBERNETES)
+        .with_context(|| format!("{KUBERNETES}: this machine was not set up by kubeadm"))?;
     lock.try_lock().context("another take-over is running")?;
     let steps = Steps::new(args.dry_run);
     if Path::new(participant::UNFINISHED).exists() {
@@ -87,7 +89,9 @@ pub async fn run(args: &mut Args) -> Result<()> {
     if !plan.others.is_empty() && !args.dry_run {
         let entered = transaction::enter(&plan).await?;
         if entered.coordinator.address != plan.installation.address {
-            return Participant::new(&plan, &entered).run(&steps, args, Some(&plan), interrupted).await;
+            return Participant::new(&plan, &entered)
+                .run(&steps, args, Some(&plan), interrupted)
+                .await;
         }
         plan.inheritance.transaction = Some(entered.id);
     }
@@ -106,15 +110,22 @@ pub async fn run(args: &mut Args) -> Result<()> {
     match paused {
         Ok(paused) => say!("The API has paused for {:.1} s.", paused.elapsed().as_secs_f64()),
         Err(error) => {
-            let advice = || format!("{error:#}\nUndoing that has failed too; the old manifests are in {PARKED}");
+            let advice = || {
+                format!("{error:#}\nUndoing that has failed too; the old manifests are in {PARKED}")
+            };
             undo(&steps, earlier_binary).with_context(advice)?;
-            let released = release_participants(&steps, args, plan.inheritance.transaction.as_deref()).await;
+            let released =
+                release_participants(&steps, args, plan.inheritance.transaction.as_deref()).await;
             released.with_context(|| format!("{error:#}"))?;
             let client = api_kube::Client::new(plan.access.clone())?;
-            let back =
-                wait_until(args.timeout, async || Ok(client.get("/api/v1/namespaces/default").await.map(drop)?));
-            let state =
-                if back.await.is_ok() { "serves as before" } else { "is back in place, but does not answer yet" };
+            let back = wait_until(args.timeout, async || {
+                Ok(client.get("/api/v1/namespaces/default").await.map(drop)?)
+            });
+            let state = if back.await.is_ok() {
+                "serves as before"
+            } else {
+                "is back in place, but does not answer yet"
+            };
             bail!("{error:#}\nThe take-over is undone. The old control plane {state}.");
         }
     }
@@ -127,7 +138,10 @@ fn unfinished() -> Result<Inheritance> {
 
 /// After [`undo`]: the participants may start their control planes again.
 async fn release_participants(steps: &Steps, args: &Args, transaction: Option<&str>) -> Result<()> {
-    let Some(id) = transaction.filter(|_| steps.begin("tell the other control-plane machines")) else { return Ok(()) };
+    let Some(id) = transaction.filter(|_| steps.begin("tell the other control-plane machines"))
+    else {
+        return Ok(());
+    };
     let etcd = Etcd::of(&StaticPod::read("kube-apiserver")?)?;
     let told = wait_until(args.timeout, async || transaction::abort(&etcd, id, true).await).await;
     told.context(
@@ -138,12 +152,15 @@ async fn release_participants(steps: &Steps, args: &Args, transaction: Option<&s
 /// Waits until the command runs on all machines. Every master's certificate gets the names of all.
 async fn gather(steps: &Steps, args: &Args, plan: &mut Plan) -> Result<()> {
     let others = transaction::list(plan.others.iter().copied());
-    if others.is_empty() || !steps.begin(format_args!("wait until this command runs on {others} too")) {
+    if others.is_empty()
+        || !steps.begin(format_args!("wait until this command runs on {others} too"))
+    {
         return Ok(());
     }
     let id = plan.inheritance.transaction.as_deref().unwrap_or_default();
     let gathered = transaction::wait(&plan.etcd, id, args.timeout, |found| {
-        let is_missing = |address: &IpAddr| found.participants.iter().all(|it| it.address != *address);
+        let is_missing =
+            |address: &IpAddr| found.participants.iter().all(|it| it.address != *address);
         let missing = transaction::list(plan.others.iter().copied().filter(is_missing));
         ensure!(missing.is_empty(), "this command does not run on {missing}");
         Ok(())
@@ -158,7 +175,8 @@ async fn gather(steps: &Steps, args: &Args, plan: &mut Plan) -> Result<()> {
 
 /// Ends at Ctrl-C, at SIGTERM, and when the terminal is lost. None of them ends the process afterwards.
 fn interruption() -> Result<impl Future<Output = ()>> {
-    let (mut first, mut second) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let (mut first, mut second) =
+        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let mut third = signal(SignalKind::hangup())?;
     Ok(async move {
         tokio::select! {
@@ -170,26 +188,39 @@ fn interruption() -> Result<impl Future<Output = ()>> {
 }
 
 /// All but the start of the master. Returns when the API's pause began, and the API's port.
-async fn move_in(steps: &Steps, args: &Args, plan: &mut Plan) -> Result<(Instant, Option<TcpListener>)> {
+async fn move_in(
+    steps: &Steps,
+    args: &Args,
+    plan: &mut Plan,
+) -> Result<(Instant, Option<TcpListener>)> {
     gather(steps, args, plan).await?;
     let plan = &*plan;
     let Plan { api_server, controllers, etcd_pod, installation, .. } = plan;
     prepare(steps, plan)?;
-    let mut settings = settings::of_master(installation, &format!("{:016x}", rand::random::<u64>()));
+    let mut settings =
+        settings::of_master(installation, &format!("{:016x}", rand::random::<u64>()));
     let text = settings::file("server", &settings);
     let work = installation.data_dir().join("take-over");
     if steps.begin("try the move with a copy, while the old control plane serves") {
         let data = copy_store(args, plan, &work, || Ok(())).await?;
         settings.retain(|key, _| !key.starts_with("backup-") && !key.starts_with("audit-webhook-"));
         settings.insert("data-dir".to_owned(), vec![data.display().to_string()]);
-        steps.write(Path::new(TRIAL_SETTINGS), settings::file("server", &settings).as_bytes(), 0o644)?;
-        private_master::run(TRIAL_SETTINGS, args.timeout, async |_| Ok(())).await.context("the trial")?;
+        steps.write(
+            Path::new(TRIAL_SETTINGS),
+            settings::file("server", &settings).as_bytes(),
+            0o644,
+        )?;
+        private_master::run(TRIAL_SETTINGS, args.timeout, async |_| Ok(()))
+            .await
+            .context("the trial")?;
         fs::remove_file(TRIAL_SETTINGS)?;
         fs::remove_dir_all(&work)?;
         let others = plan::other_machines(&plan.etcd.members().await?, installation.address)?;
         ensure!(others == plan.others, "the members of etcd have changed");
     }
-    if !plan.others.is_empty() && steps.begin("wait until kube-apiserver has ended on the other machines") {
+    if !plan.others.is_empty()
+        && steps.begin("wait until kube-apiserver has ended on the other machines")
+    {
         let id = plan.inheritance.transaction.as_deref().unwrap_or_default();
         transaction::commit(&plan.etcd, id, args.timeout).await?;
     }
@@ -220,7 +251,11 @@ fn prepare(steps: &Steps, plan: &Plan) -> Result<()> {
     let Plan { installation, inheritance, authority, .. } = plan;
     steps.write(Path::new(UNFINISHED), &api_json::to_vec(inheritance)?, 0o600)?;
     steps.save(installation)?;
-    steps.write(Path::new(BINARY), &fs::read("/proc/self/exe").context("reading this program")?, 0o755)?;
+    steps.write(
+        Path::new(BINARY),
+        &fs::read("/proc/self/exe").context("reading this program")?,
+        0o755,
+    )?;
     master::add_user(steps)?;
     let data_dir = installation.data_dir().display().to_string();
     steps.run(&["install", "--directory", "--mode=700", TLS, &data_dir, BACKUPS])?;
@@ -230,26 +265,55 @@ fn prepare(steps: &Steps, plan: &Plan) -> Result<()> {
         authority.write(&Path::new(TLS).join("ca"))?;
         master::issue_certificates(installation)?;
     }
-    steps.run(&["chown", "--recursive", "--no-dereference", &format!("{USER}:"), TLS, &data_dir, BACKUPS])
+    steps.run(&[
+        "chown",
+        "--recursive",
+        "--no-dereference",
+        &format!("{USER}:"),
+        TLS,
+        &data_dir,
+        BACKUPS,
+    ])
 }
 
 /// Makes a data directory of etcd's present state, within `work`. `saved` runs as soon as etcd is no longer needed.
-async fn copy_store(args: &Args, plan: &Plan, work: &Path, saved: impl FnOnce() -> Result<()>) -> Result<PathBuf> {
+async fn copy_store(
+    args: &Args,
+    plan: &Plan,
+    work: &Path,
+    saved: impl FnOnce() -> Result<()>,
+) -> Result<PathBuf> {
     let (snapshot, backup, data) = (work.join("snapshot"), work.join("backup"), work.join("data"));
     fs::create_dir(work).with_context(|| format!("creating {}", work.display()))?;
     plan.etcd.save(&snapshot).await?;
     saved()?;
     let keys = Path::new(TLS).join("secrets.key");
-    let config = plan.api_server.flag("encryption-provider-config").map(|path| plan.api_server.on_machine(path));
+    let config = plan
+        .api_server
+        .flag("encryption-provider-config")
+        .map(|path| plan.api_server.on_machine(path));
     let config = config.transpose()?.as_deref().map(EncryptionConfig::read).transpose()?;
     let keyring = Keyring::open(&keys)?.with_resources(config.unwrap_or_default().resources);
-    trireme_import::import(&plan::import_options(args, &plan.api_server, snapshot)?, &backup, &keyring).await?;
+    trireme_import::import(
+        &plan::import_options(args, &plan.api_server, snapshot)?,
+        &backup,
+        &keyring,
+    )
+    .await?;
     let flags = [
         format!("--data-dir={}", data.display()),
         format!("--member={}", settings::of_master(&plan.installation, "")["member"].concat()),
         format!("--secrets-key={}", keys.display()),
     ];
-    output(&[&own_program(), "snapshot", "restore", &backup.display().to_string(), &flags[0], &flags[1], &flags[2]])?;
+    output(&[
+        &own_program(),
+        "snapshot",
+        "restore",
+        &backup.display().to_string(),
+        &flags[0],
+        &flags[1],
+        &flags[2],
+    ])?;
     output(&["chown", "--recursive", &format!("{USER}:"), &work.display().to_string()])?;
     Ok(data)
 }
@@ -264,7 +328,8 @@ async fn start(args: &Args, installation: &Installation, port: Option<TcpListene
         Err(error) if error.code() == 0 => Err(error.into()),
         _ => Ok(()),
     });
-    let started = tokio::task::spawn_blocking(|| units::start(&Steps::new(false), units::MASTER, "", false));
+    let started =
+        tokio::task::spawn_blocking(|| units::start(&Steps::new(false), units::MASTER, "", false));
     tokio::select! {
         biased;
         answered = answers => answered,
@@ -275,8 +340,10 @@ async fn start(args: &Args, installation: &Installation, port: Option<TcpListene
 
 /// What is left when the master serves.
 async fn finish(steps: &Steps, args: &Args) -> Result<()> {
-    let mut installation = Installation::read()?.context("the record of the installation is missing")?;
-    let advice = "the cluster was migrated, and will not be rolled back; run this command again to finish";
+    let mut installation =
+        Installation::read()?.context("the record of the installation is missing")?;
+    let advice =
+        "the cluster was migrated, and will not be rolled back; run this command again to finish";
     if !steps.is_dry_run {
         // An error: `master::install` starts the unit again, and reports it.
         let _ = output(&["systemctl", "start", units::MASTER]);
@@ -294,17 +361,25 @@ async fn finish(steps: &Steps, args: &Args) -> Result<()> {
     installation.is_complete = true;
     steps.save(&installation)?;
     fs::remove_file(UNFINISHED)?;
-    say!("\nTrireme serves at {api}. Kubeconfigs and tokens stay valid, and the old manifests are in {PARKED}.");
+    say!(
+        "\nTrireme serves at {api}. Kubeconfigs and tokens stay valid, and the old manifests are in {PARKED}."
+    );
     say!("Keep what `trireme snapshot recovery-key` prints on another machine.");
     if inheritance.transaction.is_some() {
-        say!("The other control-plane machines join as masters. `trireme cluster status` shows who votes.");
+        say!(
+            "The other control-plane machines join as masters. `trireme cluster status` shows who votes."
+        );
         return Ok(());
     }
     say!("For three masters, run one of these on each of two more machines within an hour:\n");
     let cluster = master::cluster_client(access)?;
     for _ in 0..2 {
-        let request = api_client::v1::CreateTokenRequest { ttl_s: master::TOKEN_TTL_S, ..Default::default() };
-        say!("  trireme install --no-node --join {api} --token {}", cluster.create_token(request).await?.token);
+        let request =
+            api_client::v1::CreateTokenRequest { ttl_s: master::TOKEN_TTL_S, ..Default::default() };
+        say!(
+            "  trireme install --no-node --join {api} --token {}",
+            cluster.create_token(request).await?.token
+        );
     }
     Ok(())
 }
@@ -321,11 +396,18 @@ fn undo(steps: &Steps, earlier_binary: Option<Vec<u8>>) -> Result<()> {
     }
     static_pod::unpark(steps)?;
     if let Some(installation) = Installation::read()? {
-        let (data_dir, kept) = (installation.data_dir(), format!("{UNDONE}-{}", now_us() / 1_000_000));
-        if was_started && data_dir.exists() && steps.begin(format_args!("move {} to {kept}", data_dir.display())) {
-            set_aside(&data_dir, TLS, &kept).with_context(|| format!("keeping the master's data in {kept}"))?;
+        let (data_dir, kept) =
+            (installation.data_dir(), format!("{UNDONE}-{}", now_us() / 1_000_000));
+        if was_started
+            && data_dir.exists()
+            && steps.begin(format_args!("move {} to {kept}", data_dir.display()))
+        {
+            set_aside(&data_dir, TLS, &kept)
+                .with_context(|| format!("keeping the master's data in {kept}"))?;
             output(&["sync", "--file-system", &kept])?;
-            say!("The master may have acknowledged writes that etcd lacks. Its data and keys are in {kept}.");
+            say!(
+                "The master may have acknowledged writes that etcd lacks. Its data and keys are in {kept}."
+            );
         }
         // If it outlived this command, it could delete what the next attempt writes.
         steps.run(&["setpriv", "--pdeathsig=KILL", &own_program(), "uninstall"])?;

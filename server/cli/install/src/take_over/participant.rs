@@ -35,7 +35,10 @@ pub struct Participant {
 impl Participant {
     pub fn new(plan: &Plan, transaction: &Transaction) -> Self {
         let join = vec![SocketAddr::new(transaction.coordinator.address, API_PORT).to_string()];
-        Self { transaction: transaction.id.clone(), installation: Installation { join, ..plan.installation.clone() } }
+        Self {
+            transaction: transaction.id.clone(),
+            installation: Installation { join, ..plan.installation.clone() },
+        }
     }
 
     /// That of a run which was cut short.
@@ -52,7 +55,8 @@ impl Participant {
         interrupted: impl Future<Output = ()>,
     ) -> Result<()> {
         let api_server = StaticPod::read_parked_or_not("kube-apiserver")?;
-        let (etcd, access) = (Etcd::of(&api_server)?, plan::access(&api_server, self.installation.join.clone())?);
+        let (etcd, access) =
+            (Etcd::of(&api_server)?, plan::access(&api_server, self.installation.join.clone())?);
         let followed = async {
             if let Some(plan) = plan {
                 self.stop(steps, args, plan).await?;
@@ -64,7 +68,8 @@ impl Participant {
             () = interrupted => Err(anyhow!("interrupted")),
         };
         let Err(error) = followed else {
-            let advice = "the cluster was migrated; run this command again to make this machine a master";
+            let advice =
+                "the cluster was migrated; run this command again to make this machine a master";
             return Box::pin(self.join(steps, args, access)).await.context(advice);
         };
         if let Err(why) = transaction::abort(&etcd, &self.transaction, false).await {
@@ -91,17 +96,31 @@ impl Participant {
         steps.write(Path::new(UNFINISHED), &api_json::to_vec(self)?, 0o600)?;
         // The port stays closed: a load balancer is to choose another machine.
         drop(plan.stop_api_server(steps, args.timeout).await?);
-        wait_until(args.timeout, async || plan.controllers.iter().try_for_each(StaticPod::check_ended)).await?;
+        wait_until(args.timeout, async || {
+            plan.controllers.iter().try_for_each(StaticPod::check_ended)
+        })
+        .await?;
         transaction::report_stopped(&plan.etcd, &self.transaction, self.installation.address).await
     }
 
     /// Ends when the move is final, and fails when it was given up.
-    async fn wait_for_master(&self, args: &Args, etcd: &Etcd, access: &api_kube::Options) -> Result<()> {
+    async fn wait_for_master(
+        &self,
+        args: &Args,
+        etcd: &Etcd,
+        access: &api_kube::Options,
+    ) -> Result<()> {
         say!("  wait for the master on {}", self.installation.join.concat());
-        let (client, id, mut is_aborted) = (api_kube::Client::new(access.clone())?, &self.transaction, false);
+        let (client, id, mut is_aborted) =
+            (api_kube::Client::new(access.clone())?, &self.transaction, false);
         wait_until(args.timeout, async || {
-            is_aborted = matches!(timeout(ANSWER_LIMIT, transaction::find(etcd, id)).await, Ok(Ok(None)));
-            if is_aborted { Ok(()) } else { timeout(ANSWER_LIMIT, inheritance::check_published(&client, id)).await? }
+            is_aborted =
+                matches!(timeout(ANSWER_LIMIT, transaction::find(etcd, id)).await, Ok(Ok(None)));
+            if is_aborted {
+                Ok(())
+            } else {
+                timeout(ANSWER_LIMIT, inheritance::check_published(&client, id)).await?
+            }
         })
         .await?;
         ensure!(!is_aborted, ABORTED);
@@ -114,9 +133,14 @@ impl Participant {
         etcd.park(steps)?;
         let mut installation = Installation::read()?.unwrap_or(self.installation);
         steps.save(&installation)?;
-        steps.write(Path::new(BINARY), &fs::read("/proc/self/exe").context("reading this program")?, 0o755)?;
+        steps.write(
+            Path::new(BINARY),
+            &fs::read("/proc/self/exe").context("reading this program")?,
+            0o755,
+        )?;
         wait_until(args.timeout, async || etcd.check_ended()).await?;
-        let request = api_client::v1::CreateTokenRequest { ttl_s: master::TOKEN_TTL_S, ..Default::default() };
+        let request =
+            api_client::v1::CreateTokenRequest { ttl_s: master::TOKEN_TTL_S, ..Default::default() };
         let token = master::cluster_client(access)?.create_token(request).await?.token;
         args.token = Some(token.parse::<JoinToken>().map_err(anyhow::Error::msg)?);
         master::install(steps, args, &mut installation, false).await?;

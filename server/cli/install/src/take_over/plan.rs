@@ -48,7 +48,11 @@ pub struct Plan {
 impl Plan {
     /// Parks all but etcd, and ends kube-apiserver. Returns a listener on its port, at which connections wait: client-go backs
     /// off for up to a minute after connections that are refused, and not at all after those that hang or are reset.
-    pub async fn stop_api_server(&self, steps: &Steps, limit: Duration) -> Result<Option<TcpListener>> {
+    pub async fn stop_api_server(
+        &self,
+        steps: &Steps,
+        limit: Duration,
+    ) -> Result<Option<TcpListener>> {
         self.controllers.iter().chain([&self.api_server]).try_for_each(|pod| pod.park(steps))?;
         let mut port = None;
         if steps.begin("wait until kube-apiserver has ended") {
@@ -59,12 +63,18 @@ impl Plan {
             };
             // It closes its port when the kubelet tells it to stop, and would then wait for its watches until it is killed.
             wait_until(limit, async || {
-                port = Some(TcpListener::bind((any, API_PORT)).context("the kubelet does not stop kube-apiserver")?);
+                port = Some(
+                    TcpListener::bind((any, API_PORT))
+                        .context("the kubelet does not stop kube-apiserver")?,
+                );
                 Ok(())
             })
             .await?;
             // An error: it has ended by itself.
-            self.api_server.processes().into_iter().for_each(|pid| _ = kill_process(pid, Signal::KILL));
+            self.api_server
+                .processes()
+                .into_iter()
+                .for_each(|pid| _ = kill_process(pid, Signal::KILL));
             wait_until(limit, async || self.api_server.check_ended()).await?;
         }
         Ok(port)
@@ -75,30 +85,41 @@ impl Plan {
 pub async fn check(args: &Args) -> Result<Plan> {
     let mut errors = ConfigErrors::default();
     let api_server = StaticPod::read("kube-apiserver")?;
-    let controllers = [StaticPod::read("kube-controller-manager")?, StaticPod::read("kube-scheduler")?];
-    let etcd_pod =
-        StaticPod::read("etcd").context("an external etcd is not taken over, because other clients may write to it")?;
+    let controllers =
+        [StaticPod::read("kube-controller-manager")?, StaticPod::read("kube-scheduler")?];
+    let etcd_pod = StaticPod::read("etcd")
+        .context("an external etcd is not taken over, because other clients may write to it")?;
     for pod in [&api_server, &etcd_pod].into_iter().filter(|pod| pod.processes().is_empty()) {
         errors.push(format!("{} does not run as its manifest says", pod.name));
     }
     if !Path::new("/run/systemd/system").exists() {
         errors.push("systemd does not run here");
     }
-    if Path::new(ETC).exists() && !std::fs::read_dir(ETC).context(ETC)?.flatten().all(|entry| is_abandoned(&entry)) {
-        errors.push(format!("{ETC} exists, and may hold the keys of a cluster: if none uses it, move it away"));
+    if Path::new(ETC).exists()
+        && !std::fs::read_dir(ETC).context(ETC)?.flatten().all(|entry| is_abandoned(&entry))
+    {
+        errors.push(format!(
+            "{ETC} exists, and may hold the keys of a cluster: if none uses it, move it away"
+        ));
     }
-    let mut inheritance =
-        flags::translate([&api_server, &controllers[0], &controllers[1]], &args.ignore_flags, &mut errors);
+    let mut inheritance = flags::translate(
+        [&api_server, &controllers[0], &controllers[1]],
+        &args.ignore_flags,
+        &mut errors,
+    );
     errors.collect(token_keys(&api_server, &mut inheritance));
     errors.collect(front_proxy(&api_server, &mut inheritance));
     let authority = errors.collect(authority(&api_server));
-    let installation = errors.collect(installation(args, &api_server, &controllers[0], &mut inheritance));
+    let installation =
+        errors.collect(installation(args, &api_server, &controllers[0], &mut inheritance));
     let etcd = errors.collect(Etcd::of(&api_server));
     let (mut admin, mut others) = (None, None);
     if let Some(installation) = &installation {
         check_installation(args, installation, &mut errors);
         if let Some(etcd) = &etcd {
-            others = errors.collect(etcd.members().await.and_then(|all| other_machines(&all, installation.address)));
+            others = errors.collect(
+                etcd.members().await.and_then(|all| other_machines(&all, installation.address)),
+            );
         }
         if authority.is_some() {
             admin = errors.collect(access(&api_server, vec![installation.api().to_string()]));
@@ -116,19 +137,32 @@ pub async fn check(args: &Args) -> Result<Plan> {
     else {
         bail!("the control plane was not read")
     };
-    Ok(Plan { api_server, controllers, etcd_pod, etcd, authority, access, installation, inheritance, others })
+    Ok(Plan {
+        api_server,
+        controllers,
+        etcd_pod,
+        etcd,
+        authority,
+        access,
+        installation,
+        inheritance,
+        others,
+    })
 }
 
 /// How a snapshot of its etcd is read.
 pub fn import_options(args: &Args, api_server: &StaticPod, file: PathBuf) -> Result<Options> {
-    let config = api_server.flag("encryption-provider-config").map(|path| api_server.on_machine(path)).transpose()?;
+    let config = api_server
+        .flag("encryption-provider-config")
+        .map(|path| api_server.on_machine(path))
+        .transpose()?;
     let source = Source::EtcdSnapshot { file, encryption_config: config };
     Ok(Options { force: args.ignore_findings, ..Options::new(source) })
 }
 
 fn authority(api_server: &StaticPod) -> Result<CertifiedKey> {
-    let pair =
-        CertifiedKey::read(&api_server.path("client-ca-file")?).context("the CA's key must be on this machine")?;
+    let pair = CertifiedKey::read(&api_server.path("client-ca-file")?)
+        .context("the CA's key must be on this machine")?;
     key_formats::key_pair(&pair.key_pem).context("the CA's key")?;
     let (_, issuer) = renewal::names_and_issuer(&api_server.file("tls-cert-file")?)?;
     let is_own = issuer == CertificateInfo::read("", &pair.cert_pem)?.subject;
@@ -143,16 +177,22 @@ fn token_keys(api_server: &StaticPod, inheritance: &mut Inheritance) -> Result<(
     let key = api_server.file("service-account-signing-key-file")?;
     key_formats::key_pair(&key).context("--service-account-signing-key-file")?;
     let files = api_server.flags().filter(|(flag, _)| *flag == "service-account-key-file");
-    let public = files.map(|(_, path)| read(&api_server.on_machine(path)?)).collect::<Result<Vec<_>>>()?;
-    inheritance.files.extend([(TOKEN_KEY.to_owned(), key), (TOKEN_PUBLIC_KEYS.to_owned(), public.join("\n"))]);
+    let public =
+        files.map(|(_, path)| read(&api_server.on_machine(path)?)).collect::<Result<Vec<_>>>()?;
+    inheritance
+        .files
+        .extend([(TOKEN_KEY.to_owned(), key), (TOKEN_PUBLIC_KEYS.to_owned(), public.join("\n"))]);
     inheritance.set("service-account-key-file", format!("{TLS}/{TOKEN_PUBLIC_KEYS}"));
     Ok(())
 }
 
 fn front_proxy(api_server: &StaticPod, inheritance: &mut Inheritance) -> Result<()> {
-    let pair = CertifiedKey::read(&api_server.path("requestheader-client-ca-file")?).context("the front proxy's CA")?;
+    let pair = CertifiedKey::read(&api_server.path("requestheader-client-ca-file")?)
+        .context("the front proxy's CA")?;
     let files = [("crt", pair.cert_pem), ("key", pair.key_pem)];
-    inheritance.files.extend(files.map(|(ending, text)| (format!("{FRONT_PROXY_CA}.{ending}"), text)));
+    inheritance
+        .files
+        .extend(files.map(|(ending, text)| (format!("{FRONT_PROXY_CA}.{ending}"), text)));
     inheritance.set("requestheader-client-ca-file", format!("{TLS}/{FRONT_PROXY_CA}.crt"));
     Ok(())
 }
@@ -163,9 +203,11 @@ fn installation(
     controller_manager: &StaticPod,
     inheritance: &mut Inheritance,
 ) -> Result<Installation> {
-    let address = api_server.flag("advertise-address").and_then(|address| address.parse::<IpAddr>().ok());
-    let ranges =
-        |pod: &StaticPod, flag| pod.flag(flag).into_iter().flat_map(|it| it.split(',')).map(str::to_owned).collect();
+    let address =
+        api_server.flag("advertise-address").and_then(|address| address.parse::<IpAddr>().ok());
+    let ranges = |pod: &StaticPod, flag| {
+        pod.flag(flag).into_iter().flat_map(|it| it.split(',')).map(str::to_owned).collect()
+    };
     let (mut names, _) = renewal::names_and_issuer(&api_server.file("tls-cert-file")?)?;
     names.extend(args.names.iter().cloned());
     let chosen = preflight::grouped(&args.server_settings);
@@ -192,15 +234,21 @@ fn installation(
         has_left: false,
         is_complete: false,
     };
-    installation.kept = installation.directories().into_iter().filter(|it| preflight::has_content(it)).collect();
+    installation.kept =
+        installation.directories().into_iter().filter(|it| preflight::has_content(it)).collect();
     Ok(installation)
 }
 
 fn check_installation(args: &Args, installation: &Installation, errors: &mut ConfigErrors) {
-    for (key, _) in args.server_settings.iter().filter(|(key, _)| settings::FIXED.contains(&key.as_str())) {
-        errors.push(format!("the setting {key} is taken from the old control plane, and cannot be set"));
+    for (key, _) in
+        args.server_settings.iter().filter(|(key, _)| settings::FIXED.contains(&key.as_str()))
+    {
+        errors.push(format!(
+            "the setting {key} is taken from the old control plane, and cannot be set"
+        ));
     }
-    let checked = preflight::check_settings("server", &settings::of_master(installation, "new"), errors);
+    let checked =
+        preflight::check_settings("server", &settings::of_master(installation, "new"), errors);
     errors.collect(checked);
     if installation.kept.contains(&installation.data_dir()) {
         errors.push(format!("{} is not empty: move it away", installation.data_dir().display()));
@@ -210,19 +258,32 @@ fn check_installation(args: &Args, installation: &Installation, errors: &mut Con
 /// An administrator's access to these masters, by the CA of the old control plane.
 pub fn access(api_server: &StaticPod, masters: Vec<String>) -> Result<api_kube::Options> {
     let path = api_server.path("client-ca-file")?;
-    let authority = CertificateAuthority::open(&path, &path.with_extension("key"))?.context("the CA has no key")?;
+    let authority = CertificateAuthority::open(&path, &path.with_extension("key"))?
+        .context("the CA has no key")?;
     let admin = authority.issue(&Subject::client("admin", "system:masters"))?;
     Ok(api_kube::Options::new(masters, authority.cert_pem, admin.cert_pem, admin.key_pem))
 }
 
 /// Every kube-apiserver of a cluster enters itself in these Endpoints.
-async fn check_api_servers(access: &api_kube::Options, own: IpAddr, others: &[IpAddr]) -> Result<()> {
+async fn check_api_servers(
+    access: &api_kube::Options,
+    own: IpAddr,
+    others: &[IpAddr],
+) -> Result<()> {
     let client = api_kube::Client::new(access.clone())?;
-    let found = client.get("/api/v1/namespaces/default/endpoints/kubernetes").await.context("asking kube-apiserver")?;
+    let found = client
+        .get("/api/v1/namespaces/default/endpoints/kubernetes")
+        .await
+        .context("asking kube-apiserver")?;
     let all = Endpoints::of(&found).subsets().iter().flat_map(|subset| subset.addresses().iter());
-    let is_known = |ip: &str| ip.parse::<IpAddr>().is_ok_and(|ip| ip == own || others.contains(&ip));
+    let is_known =
+        |ip: &str| ip.parse::<IpAddr>().is_ok_and(|ip| ip == own || others.contains(&ip));
     let unknown: Vec<&str> = all.map(|it| it.ip()).filter(|ip| !is_known(ip)).collect();
-    ensure!(unknown.is_empty(), "kube-apiserver runs without etcd on {}: {ALL_MACHINES}", unknown.join(", "));
+    ensure!(
+        unknown.is_empty(),
+        "kube-apiserver runs without etcd on {}: {ALL_MACHINES}",
+        unknown.join(", ")
+    );
     Ok(())
 }
 
@@ -232,14 +293,22 @@ pub fn other_machines(members: &[Member], own: IpAddr) -> Result<Vec<IpAddr>> {
     for member in members.iter().filter(|_| members.len() > 1) {
         let url = member.peer_ur_ls.join(",");
         // One that has not started yet has no name.
-        ensure!(!member.name.is_empty() && !member.is_learner, "etcd's member {url} has not joined: {ALL_MACHINES}");
+        ensure!(
+            !member.name.is_empty() && !member.is_learner,
+            "etcd's member {url} has not joined: {ALL_MACHINES}"
+        );
         let address = url.split_once("://").and_then(|(_, rest)| rest.parse::<SocketAddr>().ok());
-        others.push(address.with_context(|| format!("etcd's member {url} is not at one IP address"))?.ip());
+        others.push(
+            address.with_context(|| format!("etcd's member {url} is not at one IP address"))?.ip(),
+        );
     }
     others.retain(|address| *address != own);
     others.sort_unstable();
     others.dedup();
-    ensure!(others.len() + 1 == members.len(), "etcd has not one member on each machine, with one at {own}");
+    ensure!(
+        others.len() + 1 == members.len(),
+        "etcd has not one member on each machine, with one at {own}"
+    );
     Ok(others)
 }
 
@@ -249,8 +318,8 @@ async fn check_store(args: &Args, etcd: &Etcd, api_server: &StaticPod) -> Result
     let directory = tempfile::tempdir_in("/var/lib").context("writing in /var/lib")?;
     let snapshot = directory.path().join("snapshot");
     if errors.collect(etcd.save(&snapshot).await).is_some()
-        && let Some(mut report) =
-            errors.collect(trireme_import::check(&import_options(args, api_server, snapshot)?).await)
+        && let Some(mut report) = errors
+            .collect(trireme_import::check(&import_options(args, api_server, snapshot)?).await)
     {
         // The old control plane's own flags say more than what the report has guessed.
         report.flags.clear();
@@ -276,14 +345,18 @@ mod tests {
             ("a=10.0.0.2 b=10.0.0.3", Err("with one at 10.0.0.1")),
             ("a=10.0.0.1 b=10.0.0.2 c=10.0.0.2", Err("not one member on each")),
         ] {
-            let all = members.split(' ').filter_map(|it| it.split_once('=')).map(|(name, host)| Member {
-                name: name.to_owned(),
-                peer_ur_ls: vec![format!("https://{host}:2380")],
-                ..Member::default()
-            });
+            let all =
+                members.split(' ').filter_map(|it| it.split_once('=')).map(|(name, host)| Member {
+                    name: name.to_owned(),
+                    peer_ur_ls: vec![format!("https://{host}:2380")],
+                    ..Member::default()
+                });
             match (other_machines(&all.collect::<Vec<_>>(), [10, 0, 0, 1].into()), expected) {
                 (Ok(found), Ok(expected)) => {
-                    assert_eq!(found.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(" "), expected);
+                    assert_eq!(
+                        found.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(" "),
+                        expected
+                    );
                 }
                 (Err(error), Err(part)) => assert!(error.to_string().contains(part), "{error}"),
                 (found, _) => panic!("{members}: {found:?}"),

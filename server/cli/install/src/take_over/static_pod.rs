@@ -41,12 +41,22 @@ impl StaticPod {
     pub fn parse(name: &'static str, text: &[u8]) -> Result<Self> {
         let pod = api_schema::parse::yaml(text).map_err(anyhow::Error::msg)?.value;
         let spec = Pod::of(&pod).spec();
-        let container = spec.containers().iter().find(|it| it.name() == name).context("no container has its name")?;
+        let container = spec
+            .containers()
+            .iter()
+            .find(|it| it.name() == name)
+            .context("no container has its name")?;
         let mounts = container.volume_mounts().iter().filter_map(|mount| {
-            let host_path = spec.volumes().iter().find(|volume| volume.name() == mount.name())?.host_path().path();
+            let host_path = spec
+                .volumes()
+                .iter()
+                .find(|volume| volume.name() == mount.name())?
+                .host_path()
+                .path();
             (!host_path.is_empty()).then(|| (mount.mount_path().into(), host_path.into()))
         });
-        let command = container.command().iter().chain(container.args().iter()).map(str::to_owned).collect();
+        let command =
+            container.command().iter().chain(container.args().iter()).map(str::to_owned).collect();
         Ok(Self { name, command, mounts: mounts.collect() })
     }
 
@@ -57,14 +67,21 @@ impl StaticPod {
 
     /// The last value of a flag, unless it is empty.
     pub fn flag(&self, name: &str) -> Option<&str> {
-        self.flags().filter(|(found, _)| *found == name).last().map(|(_, value)| value).filter(|it| !it.is_empty())
+        self.flags()
+            .filter(|(found, _)| *found == name)
+            .last()
+            .map(|(_, value)| value)
+            .filter(|it| !it.is_empty())
     }
 
     /// The machine's path of a file of the container.
     pub fn on_machine(&self, path: &str) -> Result<PathBuf> {
         let mounts = self.mounts.iter().filter_map(|(inside, outside)| {
             let rest = Path::new(path).strip_prefix(inside).ok()?;
-            Some((inside.as_os_str().len(), outside.components().chain(rest.components()).collect()))
+            Some((
+                inside.as_os_str().len(),
+                outside.components().chain(rest.components()).collect(),
+            ))
         });
         mounts
             .max()
@@ -84,13 +101,16 @@ impl StaticPod {
 
     /// The processes with this very command line, in the machine's own network.
     pub fn processes(&self) -> Vec<Pid> {
-        let (line, network) = (self.command.join("\0") + "\0", fs::read_link("/proc/self/ns/net").ok());
+        let (line, network) =
+            (self.command.join("\0") + "\0", fs::read_link("/proc/self/ns/net").ok());
         let is_own = |process: &PathBuf| {
             fs::read(process.join("cmdline")).is_ok_and(|found| found == line.as_bytes())
                 && fs::read_link(process.join("ns/net")).ok() == network
         };
         let all = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.path());
-        all.filter(is_own).filter_map(|process| Pid::from_raw(process.file_name()?.to_str()?.parse().ok()?)).collect()
+        all.filter(is_own)
+            .filter_map(|process| Pid::from_raw(process.file_name()?.to_str()?.parse().ok()?))
+            .collect()
     }
 
     pub fn check_ended(&self) -> Result<()> {

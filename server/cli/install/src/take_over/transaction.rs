@@ -55,12 +55,22 @@ pub struct Transaction {
 impl Machine {
     fn of(Plan { installation, inheritance, .. }: &Plan) -> Self {
         let shared = &installation.shared;
-        let ranges =
-            [("cluster-cidr", &shared.cluster_cidr), ("service-cluster-ip-range", &shared.service_cluster_ip_range)];
-        let settings = inheritance.settings.iter().map(|(key, values)| (key.as_str(), values)).chain(ranges);
+        let ranges = [
+            ("cluster-cidr", &shared.cluster_cidr),
+            ("service-cluster-ip-range", &shared.service_cluster_ip_range),
+        ];
+        let settings =
+            inheritance.settings.iter().map(|(key, values)| (key.as_str(), values)).chain(ranges);
         let settings = settings.map(|(key, values)| (format!("--{key}"), hash(values)));
-        let hashes = settings.chain(inheritance.files.iter().map(|(name, text)| (name.clone(), hash(text)))).collect();
-        Self { address: installation.address, names: shared.names.clone(), hashes, has_stopped: false }
+        let hashes = settings
+            .chain(inheritance.files.iter().map(|(name, text)| (name.clone(), hash(text))))
+            .collect();
+        Self {
+            address: installation.address,
+            names: shared.names.clone(),
+            hashes,
+            has_stopped: false,
+        }
     }
 }
 
@@ -73,7 +83,8 @@ fn hash(value: impl Hash) -> String {
 /// Begins a transaction, or enters the one that another machine has begun.
 pub async fn enter(plan: &Plan) -> Result<Transaction> {
     let (machine, id) = (Machine::of(plan), format!("{:016x}", rand::random::<u64>()));
-    let entered = change(&plan.etcd, |state| entered(state, machine.clone(), &id).map(Some)).await?;
+    let entered =
+        change(&plan.etcd, |state| entered(state, machine.clone(), &id).map(Some)).await?;
     entered.context(ABORTED)
 }
 
@@ -88,7 +99,8 @@ fn entered(state: Option<Transaction>, machine: Machine, id: &str) -> Result<Tra
         found.phase == Phase::Gathering,
         "a take-over on {address} is under way, or was cut short: run this command there first"
     );
-    let mut differing: Vec<&str> = hashes.keys().chain(machine.hashes.keys()).map(String::as_str).collect();
+    let mut differing: Vec<&str> =
+        hashes.keys().chain(machine.hashes.keys()).map(String::as_str).collect();
     differing.retain(|key| hashes.get(*key) != machine.hashes.get(*key));
     differing.sort_unstable();
     differing.dedup();
@@ -105,7 +117,11 @@ fn entered(state: Option<Transaction>, machine: Machine, id: &str) -> Result<Tra
 /// A participant reports that its kube-apiserver has ended.
 pub async fn report_stopped(etcd: &Etcd, id: &str, address: IpAddr) -> Result<()> {
     edit(etcd, id, |found| {
-        found.participants.iter_mut().filter(|it| it.address == address).for_each(|it| it.has_stopped = true);
+        found
+            .participants
+            .iter_mut()
+            .filter(|it| it.address == address)
+            .for_each(|it| it.has_stopped = true);
     })
     .await
 }
@@ -128,7 +144,11 @@ pub async fn abort(etcd: &Etcd, id: &str, is_coordinator: bool) -> Result<()> {
     change(etcd, |state| aborted(state, id, is_coordinator)).await.map(drop)
 }
 
-fn aborted(state: Option<Transaction>, id: &str, is_coordinator: bool) -> Result<Option<Transaction>> {
+fn aborted(
+    state: Option<Transaction>,
+    id: &str,
+    is_coordinator: bool,
+) -> Result<Option<Transaction>> {
     let Some(found) = state.as_ref().filter(|found| found.id == id) else { return Ok(state) };
     ensure!(
         is_coordinator || found.phase != Phase::Committed,
@@ -174,7 +194,10 @@ async fn edit(etcd: &Etcd, id: &str, edit: impl Fn(&mut Transaction)) -> Result<
 
 async fn read(etcd: &Etcd) -> Result<(Option<Transaction>, i64)> {
     let Some(found) = etcd.get(KEY).await? else { return Ok((None, 0)) };
-    Ok((Some(api_json::from_slice(&found.value).with_context(|| format!("etcd's key {KEY}"))?), found.mod_revision))
+    Ok((
+        Some(api_json::from_slice(&found.value).with_context(|| format!("etcd's key {KEY}"))?),
+        found.mod_revision,
+    ))
 }
 
 /// Compare and swap, until no other machine has come in between.
@@ -185,7 +208,9 @@ async fn change(
     loop {
         let (before, revision) = read(etcd).await?;
         let after = next(before.clone())?;
-        if after == before || etcd.swap(KEY, revision, after.as_ref().map(api_json::to_vec).transpose()?).await? {
+        if after == before
+            || etcd.swap(KEY, revision, after.as_ref().map(api_json::to_vec).transpose()?).await?
+        {
             return Ok(after);
         }
     }
@@ -197,7 +222,12 @@ mod tests {
 
     fn machine(number: u8, issuer: &str) -> Machine {
         let hashes = [("--service-account-issuer".to_owned(), hash(issuer))].into();
-        Machine { address: [10, 0, 0, number].into(), names: Vec::new(), hashes, has_stopped: false }
+        Machine {
+            address: [10, 0, 0, number].into(),
+            names: Vec::new(),
+            hashes,
+            has_stopped: false,
+        }
     }
 
     fn begun(phase: Phase) -> Transaction {
@@ -214,7 +244,8 @@ mod tests {
             (Phase::Stopping, "a", "on 10.0.0.1 is under way"),
             (Phase::Committed, "a", "on 10.0.0.1 is under way"),
         ] {
-            let told = entered(Some(begun(phase)), machine(2, issuer), "second").unwrap_err().to_string();
+            let told =
+                entered(Some(begun(phase)), machine(2, issuer), "second").unwrap_err().to_string();
             assert!(told.contains(part), "{told}");
         }
         let again = entered(Some(once), machine(1, "a"), "second").unwrap();
@@ -225,7 +256,10 @@ mod tests {
     fn only_the_coordinator_aborts_after_the_commit() {
         for phase in [Phase::Gathering, Phase::Stopping, Phase::Committed] {
             assert_eq!(aborted(Some(begun(phase)), "first", true).unwrap(), None);
-            assert_eq!(aborted(Some(begun(phase)), "first", false).ok(), (phase != Phase::Committed).then_some(None));
+            assert_eq!(
+                aborted(Some(begun(phase)), "first", false).ok(),
+                (phase != Phase::Committed).then_some(None)
+            );
             assert_eq!(aborted(Some(begun(phase)), "earlier", true).unwrap(), Some(begun(phase)));
         }
     }

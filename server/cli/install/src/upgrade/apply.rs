@@ -16,8 +16,8 @@ use raft_node::FEATURE_LEVEL;
 use rustix::fs::OFlags;
 use trireme_operations::monitoring::report::{self, MasterReport};
 use trireme_upgrade::{
-    BINARY_BYTES_MAX, CHUNK_BYTES, CONFIRMATION, MachineState, ORDER, Order, Phase, STATE, SignedOrder, TRUSTED_KEYS,
-    digest,
+    BINARY_BYTES_MAX, CHUNK_BYTES, CONFIRMATION, MachineState, ORDER, Order, Phase, STATE,
+    SignedOrder, TRUSTED_KEYS, digest,
 };
 
 use super::change::{self, MasterChange};
@@ -35,12 +35,14 @@ pub fn new_challenge() -> String {
 }
 
 pub async fn run(installation: &Installation) -> Result<()> {
-    let signed: SignedOrder = api_json::from_slice(&take(ORDER, CHUNK_BYTES as u64)?).context(ORDER)?;
+    let signed: SignedOrder =
+        api_json::from_slice(&take(ORDER, CHUNK_BYTES as u64)?).context(ORDER)?;
     let state = MachineState::read()?;
     let order = signed.verify(&state, &fs::read_to_string(TRUSTED_KEYS).context(TRUSTED_KEYS)?)?;
     let (steps, state) = (Steps::new(false), MachineState { challenge: new_challenge(), ..state });
     let record = |phase| {
-        let state = MachineState { latest: Some((order.challenge.clone(), phase)), ..state.clone() };
+        let state =
+            MachineState { latest: Some((order.challenge.clone(), phase)), ..state.clone() };
         steps.write(Path::new(STATE), &api_json::to_vec(&state)?, 0o644).map(drop)
     };
     record(Phase::Installing)?;
@@ -50,7 +52,9 @@ pub async fn run(installation: &Installation) -> Result<()> {
             Err(error) => Err(anyhow!("{error:#}\nIts binary was not replaced.")),
             Ok(()) => match switch(installation, &order, &record).await {
                 Ok(()) => Ok(()),
-                Err(error) => Err(anyhow!("{error:#}\n{}", go_back(&steps, installation, &order).await)),
+                Err(error) => {
+                    Err(anyhow!("{error:#}\n{}", go_back(&steps, installation, &order).await))
+                }
             },
         },
     };
@@ -69,7 +73,10 @@ async fn change_master(
     ensure!(installation.is_master, "this machine has no master");
     let revert = |id: &str| change::revert(steps, id).and_then(|()| restart(order));
     // The parser's message could quote a key.
-    match api_json::from_value(change.clone()).ok().context("this build does not know the change")? {
+    match api_json::from_value(change.clone())
+        .ok()
+        .context("this build does not know the change")?
+    {
         MasterChange::Keyring(text) => change::write_keyring(&text).and_then(|()| restart(order)),
         MasterChange::Revert { id } => revert(&id),
         MasterChange::Settings { id, bundle } => {
@@ -80,7 +87,9 @@ async fn change_master(
             };
             switched.await.map_err(|error| match revert(&id) {
                 Ok(()) => anyhow!("{error:#}\nIt runs with its earlier settings again."),
-                Err(second) => anyhow!("{error:#}\nIt does not serve with its earlier settings either: {second:#}"),
+                Err(second) => anyhow!(
+                    "{error:#}\nIt does not serve with its earlier settings either: {second:#}"
+                ),
             })
         }
     }
@@ -104,7 +113,10 @@ fn in_lib(name: &str) -> String {
 /// Checks the binary and puts it in place. The bytes that are checked are the bytes that are written.
 fn stage(steps: &Steps, order: &Order) -> Result<()> {
     let binary = take(trireme_upgrade::BINARY, BINARY_BYTES_MAX)?;
-    ensure!(digest(&binary[..])? == order.digest, "the received binary does not match the upgrade request");
+    ensure!(
+        digest(&binary[..])? == order.digest,
+        "the received binary does not match the upgrade request"
+    );
     // Beside the binary, for it is renamed.
     let candidate = format!("{BINARY}.new");
     steps.write(Path::new(&candidate), &binary, 0o755)?;
@@ -112,9 +124,12 @@ fn stage(steps: &Steps, order: &Order) -> Result<()> {
     let checked = (|| {
         let said = output(&["timeout", VERSION_LIMIT_S, &candidate, "version", "--output=json"])
             .unwrap_or_else(|it| it.to_string());
-        let level = api_json::from_slice::<Value>(said.as_bytes()).ok().and_then(|it| it["featureLevel"].as_u64());
-        let level = level
-            .with_context(|| format!("the binary is no build of Trireme that runs here and has `upgrade`: {said}"))?;
+        let level = api_json::from_slice::<Value>(said.as_bytes())
+            .ok()
+            .and_then(|it| it["featureLevel"].as_u64());
+        let level = level.with_context(|| {
+            format!("the binary is no build of Trireme that runs here and has `upgrade`: {said}")
+        })?;
         ensure!(
             level >= u64::from(order.level),
             "the cluster works at feature level {}, and this build at most at {level}: restart a master with --level={level} first",
@@ -130,19 +145,30 @@ fn stage(steps: &Steps, order: &Order) -> Result<()> {
 /// The installed binary writes its own units, restarts those that run another one, and waits until they serve.
 fn restart(order: &Order) -> Result<()> {
     // The limit is for a build that hangs: it waits for two units, and for each of them twice.
-    let (limit_s, flag) = (order.timeout_s.saturating_mul(4).to_string(), format!("--timeout={}s", order.timeout_s));
+    let (limit_s, flag) =
+        (order.timeout_s.saturating_mul(4).to_string(), format!("--timeout={}s", order.timeout_s));
     output(&["timeout", &limit_s, BINARY, "install", &flag]).map(drop)
 }
 
-async fn switch(installation: &Installation, order: &Order, record: &dyn Fn(Phase) -> Result<()>) -> Result<()> {
+async fn switch(
+    installation: &Installation,
+    order: &Order,
+    record: &dyn Fn(Phase) -> Result<()>,
+) -> Result<()> {
     restart(order)?;
     let own = [(units::MASTER, installation.is_master), (units::NODE, installation.is_node)];
-    let started: Vec<_> =
-        own.into_iter().filter(|(_, runs)| *runs).map(|(unit, _)| (unit, units::main_pid(unit))).collect();
+    let started: Vec<_> = own
+        .into_iter()
+        .filter(|(_, runs)| *runs)
+        .map(|(unit, _)| (unit, units::main_pid(unit)))
+        .collect();
     record(Phase::AwaitingConfirmation)?;
     let is_confirmed = async || {
         let found = take(CONFIRMATION, CHUNK_BYTES as u64).unwrap_or_default();
-        ensure!(found == order.challenge.as_bytes(), "the command has not confirmed that the machine serves");
+        ensure!(
+            found == order.challenge.as_bytes(),
+            "the command has not confirmed that the machine serves"
+        );
         Ok(())
     };
     wait_until(Duration::from_secs(order.timeout_s), is_confirmed).await?;
@@ -172,7 +198,8 @@ async fn go_back(steps: &Steps, installation: &Installation, order: &Order) -> S
 /// The highest level that a known master reports: this machine's own may be the one that fails.
 async fn cluster_level(installation: &Installation) -> Option<u32> {
     let known = trireme_agent::known_masters::read(&installation.node_tls_dir());
-    let masters = [installation.api().to_string()].into_iter().chain(installation.join.clone()).chain(known);
+    let masters =
+        [installation.api().to_string()].into_iter().chain(installation.join.clone()).chain(known);
     futures::future::join_all(masters.map(reported_level)).await.into_iter().flatten().max()
 }
 

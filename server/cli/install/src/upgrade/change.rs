@@ -57,11 +57,16 @@ pub fn prepare(steps: &Steps, id: &str, bundle: &SettingsBundle) -> Result<()> {
         ensure!(is_settings_file(Path::new(path)), "no order may write {path}");
     }
     for directory in bundle.values.get("backup-to").into_iter().flatten() {
-        ensure!(!location::is_missing(directory), "it has no {directory}: create that for the user trireme");
+        ensure!(
+            !location::is_missing(directory),
+            "it has no {directory}: create that for the user trireme"
+        );
     }
 
     let mut texts = BTreeMap::new();
-    for path in bundle.files.keys().map(String::as_str).chain([SERVER_SETTINGS, RECORD, S3_ENVIRONMENT]) {
+    for path in
+        bundle.files.keys().map(String::as_str).chain([SERVER_SETTINGS, RECORD, S3_ENVIRONMENT])
+    {
         let text = Path::new(path).exists().then(|| trireme_pki::read_file(Path::new(path)));
         texts.insert(path.to_owned(), text.transpose()?);
     }
@@ -69,14 +74,19 @@ pub fn prepare(steps: &Steps, id: &str, bundle: &SettingsBundle) -> Result<()> {
     steps.write(Path::new(EARLIER_FILES), &api_json::to_vec(&earlier)?, 0o600).map(drop)
 }
 
-pub fn write_settings(steps: &Steps, installation: &Installation, bundle: &SettingsBundle) -> Result<()> {
+pub fn write_settings(
+    steps: &Steps,
+    installation: &Installation,
+    bundle: &SettingsBundle,
+) -> Result<()> {
     cluster_settings::write_files(steps, bundle)?;
     cluster_settings::edit(steps, &mut installation.clone(), &bundle.values)
 }
 
 /// Puts back what [`prepare`] has saved.
 pub fn revert(steps: &Steps, id: &str) -> Result<()> {
-    let earlier: EarlierFiles = api_json::from_slice(&fs::read(EARLIER_FILES).context(EARLIER_FILES)?)?;
+    let earlier: EarlierFiles =
+        api_json::from_slice(&fs::read(EARLIER_FILES).context(EARLIER_FILES)?)?;
     ensure!(earlier.id == id, "another command has changed its settings since");
     units::mark_outdated(units::MASTER)?;
     for (path, text) in &earlier.texts {
@@ -104,7 +114,8 @@ pub fn write_keyring(text: &str) -> Result<()> {
 
 /// Whether a keyring neither loses a key nor revives a retired one.
 fn is_successor(next: &Keyring, present: &Keyring) -> Result<bool> {
-    let retired = |keyring: &Keyring| keyring.derived("").map(|in_use| keyring.count() - in_use.len());
+    let retired =
+        |keyring: &Keyring| keyring.derived("").map(|in_use| keyring.count() - in_use.len());
     Ok(next.has_keys_of(present) && retired(next)? >= retired(present)?)
 }
 
@@ -122,7 +133,9 @@ mod tests {
         let rotated = copy(&keyring);
         keyring.retire().unwrap();
         for (earlier, later) in [(&first, &rotated), (&rotated, &keyring)] {
-            assert!(is_successor(later, earlier).unwrap() && !is_successor(earlier, later).unwrap());
+            assert!(
+                is_successor(later, earlier).unwrap() && !is_successor(earlier, later).unwrap()
+            );
         }
     }
 }

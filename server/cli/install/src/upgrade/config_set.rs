@@ -51,10 +51,18 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         let id = new_challenge();
         let change = MasterChange::Settings { id: id.clone(), bundle };
         for (done, CheckedMaster { member, .. }) in planned.iter().enumerate() {
-            if steps.begin(format_args!("change {} ({} of {})", member.name, done + 1, planned.len()))
-                && let Err(error) = masters.rollout.change(member, &change).await
+            if steps.begin(format_args!(
+                "change {} ({} of {})",
+                member.name,
+                done + 1,
+                planned.len()
+            )) && let Err(error) = masters.rollout.change(member, &change).await
             {
-                bail!("{}: {error:#}\n\n{}", member.name, revert(&masters, &planned[..done], id).await);
+                bail!(
+                    "{}: {error:#}\n\n{}",
+                    member.name,
+                    revert(&masters, &planned[..done], id).await
+                );
             }
         }
         if args.dry_run {
@@ -69,7 +77,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         }
         if changes_backups
             && let Some(installation) = Installation::read()?
-            && let Err(error) = location::publish_without_new_keys(&masters.rollout.client, &installation).await
+            && let Err(error) =
+                location::publish_without_new_keys(&masters.rollout.client, &installation).await
         {
             say!("warning: {error:#}");
         }
@@ -99,14 +108,17 @@ fn read_bundle(args: &Args) -> Result<SettingsBundle> {
     }
     for key in &args.unset {
         changeable(key)?;
-        bundle.values.insert(key.clone(), if key == "backup-to" { vec![BACKUPS.to_owned()] } else { Vec::new() });
+        bundle.values.insert(
+            key.clone(),
+            if key == "backup-to" { vec![BACKUPS.to_owned()] } else { Vec::new() },
+        );
     }
     bundle.variables = location::shell_variables(&bundle.values);
     cluster_settings::relocate_files(&mut bundle)?;
 
     let mut errors = ConfigErrors::default();
-    let edited =
-        settings_file::edit(&std::fs::read_to_string(SERVER_SETTINGS)?, &bundle.values).context(SERVER_SETTINGS)?;
+    let edited = settings_file::edit(&std::fs::read_to_string(SERVER_SETTINGS)?, &bundle.values)
+        .context(SERVER_SETTINGS)?;
     preflight::check_settings("server", &settings_file::parse(&edited)?, &mut errors)?;
     errors.into_result().map(|()| bundle)
 }
@@ -114,7 +126,9 @@ fn read_bundle(args: &Args) -> Result<SettingsBundle> {
 async fn plan(masters: &Masters, bundle: &SettingsBundle) -> Result<Vec<CheckedMaster>> {
     let mut planned = masters.check().await?;
     for CheckedMaster { member, .. } in &planned {
-        let running = cluster_settings::fetch(&member.api_address).await.with_context(|| member.name.clone())?;
+        let running = cluster_settings::fetch(&member.api_address)
+            .await
+            .with_context(|| member.name.clone())?;
         check_nothing_is_lost(&running.unwrap_or_default(), bundle)
             .context("only `trireme install --server-setting` on each master makes this change")?;
     }
@@ -130,8 +144,9 @@ fn check_nothing_is_lost(running: &SettingsBundle, change: &SettingsBundle) -> R
     next.values.extend(change.values.clone());
     next.files.extend(change.files.clone());
 
-    let accepts =
-        |bundle: &SettingsBundle, issuer: &str| issuer == BUILT_IN_ISSUER || items(bundle, ISSUER).contains(&issuer);
+    let accepts = |bundle: &SettingsBundle, issuer: &str| {
+        issuer == BUILT_IN_ISSUER || items(bundle, ISSUER).contains(&issuer)
+    };
     for issuer in items(running, ISSUER) {
         ensure!(accepts(&next, issuer), "tokens of the issuer {issuer} would be refused");
     }
@@ -143,8 +158,9 @@ fn check_nothing_is_lost(running: &SettingsBundle, change: &SettingsBundle) -> R
         );
     }
     for audience in audiences(running) {
-        let is_implied =
-            audience == BUILT_IN_ISSUER && items(running, ISSUER).is_empty() && items(&next, ISSUER).is_empty();
+        let is_implied = audience == BUILT_IN_ISSUER
+            && items(running, ISSUER).is_empty()
+            && items(&next, ISSUER).is_empty();
         ensure!(
             is_implied || audiences(&next).contains(&audience),
             "tokens for the audience {audience} would be refused"
@@ -155,12 +171,16 @@ fn check_nothing_is_lost(running: &SettingsBundle, change: &SettingsBundle) -> R
             Some((keys, text)) => text.contains(keys.trim()),
             None => other == path,
         };
-        ensure!(items(&next, KEY_FILE).into_iter().any(has_keys), "tokens of the keys in {path} would be refused");
+        ensure!(
+            items(&next, KEY_FILE).into_iter().any(has_keys),
+            "tokens of the keys in {path} would be refused"
+        );
     }
     for key in ["history-keep", "history-bytes"] {
         let setting = changeable(key)?;
-        let is_zero =
-            |bundle: &SettingsBundle| bundle.values.get(key).is_some_and(|values| setting.normalize(values) == ["0"]);
+        let is_zero = |bundle: &SettingsBundle| {
+            bundle.values.get(key).is_some_and(|values| setting.normalize(values) == ["0"])
+        };
         ensure!(is_zero(running) || !is_zero(&next), "{key} of 0 would delete the history");
     }
     Ok(())
@@ -171,7 +191,9 @@ fn items<'a>(bundle: &'a SettingsBundle, key: &str) -> Vec<&'a str> {
 }
 
 fn audiences(bundle: &SettingsBundle) -> Vec<&str> {
-    let chosen = [items(bundle, "api-audiences"), items(bundle, ISSUER)].into_iter().find(|list| !list.is_empty());
+    let chosen = [items(bundle, "api-audiences"), items(bundle, ISSUER)]
+        .into_iter()
+        .find(|list| !list.is_empty());
     chosen.unwrap_or_else(|| vec![BUILT_IN_ISSUER])
 }
 
@@ -210,7 +232,8 @@ mod tests {
             ("history-keep", "", "0s", false),
         ] {
             let bundle = |text: &str| SettingsBundle {
-                values: [(key.to_owned(), text.split_whitespace().map(str::to_owned).collect())].into(),
+                values: [(key.to_owned(), text.split_whitespace().map(str::to_owned).collect())]
+                    .into(),
                 ..SettingsBundle::default()
             };
             assert_eq!(

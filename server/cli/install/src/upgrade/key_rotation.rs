@@ -18,7 +18,8 @@ use super::masters::{Masters, RolloutArgs};
 use crate::steps::wait_until;
 
 /// What a user confirms before keys are retired.
-pub const RETIREMENT_LOSS: &str = "All ServiceAccount tokens that older keys have signed will stop working.";
+pub const RETIREMENT_LOSS: &str =
+    "All ServiceAccount tokens that older keys have signed will stop working.";
 const UNFINISHED: &str = "finish an earlier command";
 
 /// Adds a key and promotes it. Returns a client of the masters, for the re-encryption.
@@ -68,7 +69,11 @@ async fn begin(args: &RolloutArgs) -> Result<(Masters, Keyring)> {
     masters.check().await?;
     let is_idle = async || {
         for master in masters.check().await? {
-            ensure!(!master.has_open_order, "{} is still carrying out an earlier order", master.member.name);
+            ensure!(
+                !master.has_open_order,
+                "{} is still carrying out an earlier order",
+                master.member.name
+            );
         }
         Ok(())
     };
@@ -82,7 +87,9 @@ async fn distribute(masters: &Masters, keyring: &Keyring, step: &str) -> Result<
     for member in outdated(masters, keyring).await? {
         say!("  {step} on {}", member.name);
         let changed = masters.rollout.change(&member, &change).await;
-        changed.with_context(|| format!("no key was removed; run this command again once {} is fixed", member.name))?;
+        changed.with_context(|| {
+            format!("no key was removed; run this command again once {} is fixed", member.name)
+        })?;
     }
     // One may have joined meanwhile.
     ensure!(
@@ -94,7 +101,9 @@ async fn distribute(masters: &Masters, keyring: &Keyring, step: &str) -> Result<
 
 async fn outdated(masters: &Masters, keyring: &Keyring) -> Result<Vec<MemberReport>> {
     let mut members = masters.rollout.members_in_order().await?;
-    members.retain(|member| member.report.as_ref().is_none_or(|report| report.keyring != keyring.fingerprint()));
+    members.retain(|member| {
+        member.report.as_ref().is_none_or(|report| report.keyring != keyring.fingerprint())
+    });
     members.sort_by_key(|member| member.name != masters.own_name);
     Ok(members)
 }

@@ -36,8 +36,8 @@ pub(super) struct CheckedMaster {
 
 impl Masters {
     pub(super) async fn connect(args: &RolloutArgs) -> Result<Self> {
-        let installation =
-            Installation::read()?.context("run this on a master that `trireme install` has installed")?;
+        let installation = Installation::read()?
+            .context("run this on a master that `trireme install` has installed")?;
         ensure!(rustix::process::geteuid().is_root(), "run this as root");
         let rollout = Rollout::connect(&installation, &args.key, args.timeout).await?;
         // Other users could hold the lock of a file that they can open.
@@ -50,7 +50,8 @@ impl Masters {
     pub(super) async fn check(&self) -> Result<Vec<CheckedMaster>> {
         let mut masters = Vec::new();
         for member in self.rollout.members_in_order().await? {
-            let has_open_order = self.rollout.check_master(&member).await.with_context(|| member.name.clone())?;
+            let has_open_order =
+                self.rollout.check_master(&member).await.with_context(|| member.name.clone())?;
             masters.push(CheckedMaster { member, has_open_order });
         }
         Ok(masters)

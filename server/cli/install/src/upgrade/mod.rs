@@ -45,7 +45,12 @@ pub struct Args {
 pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
         ensure!(rustix::process::geteuid().is_root(), "run this as root");
-        let installation = Installation::read()?.context("`trireme install` has installed nothing on this machine")?;
-        if args.apply { apply::run(&installation).await } else { rollout::run(&args, &installation).await }
+        let installation = Installation::read()?
+            .context("`trireme install` has installed nothing on this machine")?;
+        if args.apply {
+            apply::run(&installation).await
+        } else {
+            rollout::run(&args, &installation).await
+        }
     })
 }

@@ -14,7 +14,9 @@ use trireme_operations::monitoring::cluster::{self, ClusterReport, MemberReport}
 use trireme_pki::upgrade_key::{UpgradeKey, is_signed};
 use trireme_process::config_errors::ConfigErrors;
 use trireme_process::say;
-use trireme_upgrade::{BINARY_BYTES_MAX, CHUNK_BYTES, MachineStatus, Order, Phase, SignedOrder, TRUSTED_KEYS, digest};
+use trireme_upgrade::{
+    BINARY_BYTES_MAX, CHUNK_BYTES, MachineStatus, Order, Phase, SignedOrder, TRUSTED_KEYS, digest,
+};
 
 use super::change::MasterChange;
 use super::{Args, store_size};
@@ -43,11 +45,12 @@ impl Binary {
         ensure!(fs::metadata(path)?.len() < BINARY_BYTES_MAX, "it is too large for a binary");
         let content = fs::read(path)?;
         // The field `e_machine` of the ELF header.
-        let architecture = match content.strip_prefix(b"\x7fELF").and_then(|header| header.get(14..16)) {
-            Some([0x3e, 0]) => "x86_64",
-            Some([0xb7, 0]) => "aarch64",
-            _ => bail!("it is not a binary for Linux on x86-64 or ARM64"),
-        };
+        let architecture =
+            match content.strip_prefix(b"\x7fELF").and_then(|header| header.get(14..16)) {
+                Some([0x3e, 0]) => "x86_64",
+                Some([0xb7, 0]) => "aarch64",
+                _ => bail!("it is not a binary for Linux on x86-64 or ARM64"),
+            };
         Ok(Self { digest: digest(&content[..])?, content, architecture })
     }
 }
@@ -74,7 +77,10 @@ impl Inbox {
     }
 
     fn of_node(client: &Client, name: &str) -> Self {
-        Self { client: client.clone(), path: format!("/api/v1/nodes/{name}/proxy{}", trireme_upgrade::PATH) }
+        Self {
+            client: client.clone(),
+            path: format!("/api/v1/nodes/{name}/proxy{}", trireme_upgrade::PATH),
+        }
     }
 
     async fn status(&self) -> Result<MachineStatus> {
@@ -111,9 +117,12 @@ pub(super) struct Rollout {
 pub async fn run(args: &Args, installation: &Installation) -> Result<()> {
     let read = |path: &Path| Binary::read(path).with_context(|| path.display().to_string());
     let binaries = args.files.iter().map(|path| read(path)).collect::<Result<Vec<_>>>()?;
-    let is_twice = |it: &Binary| binaries.iter().filter(|other| other.architecture == it.architecture).count() > 1;
+    let is_twice = |it: &Binary| {
+        binaries.iter().filter(|other| other.architecture == it.architecture).count() > 1
+    };
     ensure!(!binaries.iter().any(is_twice), "two of the files are for the same architecture");
-    let rollout = Rollout { binaries, ..Rollout::connect(installation, &args.key, args.timeout).await? };
+    let rollout =
+        Rollout { binaries, ..Rollout::connect(installation, &args.key, args.timeout).await? };
 
     let (machines, left_out) = rollout.plan().await.context("nothing was changed")?;
     let (steps, way_back) = (Steps::new(args.dry_run), Path::new(LIB).join("before-upgrade"));
@@ -129,8 +138,12 @@ pub async fn run(args: &Args, installation: &Installation) -> Result<()> {
             steps.write(&way_back, &fs::read(BINARY)?, 0o755)?;
         }
         for (done, machine) in machines.iter().enumerate() {
-            if steps.begin(format_args!("upgrade {} ({} of {})", machine.name, done + 1, machines.len()))
-                && let Err(error) = rollout.upgrade(machine).await
+            if steps.begin(format_args!(
+                "upgrade {} ({} of {})",
+                machine.name,
+                done + 1,
+                machines.len()
+            )) && let Err(error) = rollout.upgrade(machine).await
             {
                 let names: Vec<&str> = machines[..done].iter().map(|it| it.name.as_str()).collect();
                 bail!(
@@ -165,11 +178,18 @@ fn has_open_order(status: &MachineStatus) -> bool {
 }
 
 impl Rollout {
-    pub(super) async fn connect(installation: &Installation, key_file: &Path, timeout: Duration) -> Result<Self> {
+    pub(super) async fn connect(
+        installation: &Installation,
+        key_file: &Path,
+        timeout: Duration,
+    ) -> Result<Self> {
         ensure!(installation.is_master, "run this on a master");
         let key = trireme_pki::read_file(key_file).and_then(|pem| UpgradeKey::from_pem(&pem));
         let key = key.with_context(|| {
-            format!("the upgrade key {} (the first master has it; --key names a copy)", key_file.display())
+            format!(
+                "the upgrade key {} (the first master has it; --key names a copy)",
+                key_file.display()
+            )
         })?;
         let client = Client::new(master::access(vec![installation.api().to_string()])?)?;
         // An interrupted command may have left this master restarting.
@@ -196,7 +216,8 @@ impl Rollout {
         let is_recent = member.report.as_ref().is_some_and(|report| report.settings.is_some());
         ensure!(is_recent, "it runs 0.4.0 or earlier: run `trireme upgrade` first");
         let status = Inbox::of_verified_master(&member.api_address)?.status().await;
-        let status = status.context("it takes no orders, as if `trireme install` had not installed it")?;
+        let status =
+            status.context("it takes no orders, as if `trireme install` had not installed it")?;
         self.check_trust(&status)?;
         Ok(has_open_order(&status))
     }
@@ -206,7 +227,14 @@ impl Rollout {
         let inbox = Inbox::of_verified_master(&member.api_address)?;
         let has_open_order = inbox.status().await.is_ok_and(|status| has_open_order(&status));
         let delivery = Delivery::Change(change, &member.api_address);
-        self.upgrade(&Machine { name: member.name.clone(), inbox, node: None, delivery, has_open_order }).await
+        self.upgrade(&Machine {
+            name: member.name.clone(),
+            inbox,
+            node: None,
+            delivery,
+            has_open_order,
+        })
+        .await
     }
 
     fn check_trust(&self, status: &MachineStatus) -> Result<()> {
@@ -219,10 +247,16 @@ impl Rollout {
 
     /// The members, if every one serves: only then one may restart.
     async fn members(&self) -> Result<Vec<MemberReport>> {
-        let ClusterReport { members, .. } = api_json::from_value(self.client.get(cluster::PATH).await?)?;
-        let serves = |member: &MemberReport| member.report.as_ref().is_some_and(|it| it.ready && it.leader.is_some());
+        let ClusterReport { members, .. } =
+            api_json::from_value(self.client.get(cluster::PATH).await?)?;
+        let serves = |member: &MemberReport| {
+            member.report.as_ref().is_some_and(|it| it.ready && it.leader.is_some())
+        };
         match members.iter().find(|member| !serves(member)) {
-            Some(member) => bail!("the master {} does not serve: `trireme cluster status` says more", member.name),
+            Some(member) => bail!(
+                "the master {} does not serve: `trireme cluster status` says more",
+                member.name
+            ),
             None => Ok(members),
         }
     }
@@ -231,17 +265,25 @@ impl Rollout {
     async fn plan(&self) -> Result<(Vec<Machine<'_>>, Vec<String>)> {
         let members = self.members_in_order().await?;
         let list = self.client.get("/api/v1/nodes").await?;
-        let nodes: Vec<&Node> = list["items"].as_array().into_iter().flatten().map(Node::of).collect();
-        let (mut machines, mut left_out, mut errors) = (Vec::new(), Vec::new(), ConfigErrors::default());
+        let nodes: Vec<&Node> =
+            list["items"].as_array().into_iter().flatten().map(Node::of).collect();
+        let (mut machines, mut left_out, mut errors) =
+            (Vec::new(), Vec::new(), ConfigErrors::default());
         for MemberReport { name, api_address, .. } in &members {
             let node = nodes.iter().any(|node| node.metadata().name() == name && is_ready(node));
             let inbox = Inbox::of_master(api_address)?;
             let node = node.then(|| Inbox::of_node(&self.client, name));
-            machines
-                .extend(errors.collect(self.check(name, inbox, node).await.with_context(|| name.clone())).flatten());
+            machines.extend(
+                errors
+                    .collect(self.check(name, inbox, node).await.with_context(|| name.clone()))
+                    .flatten(),
+            );
         }
         errors.into_result()?;
-        for node in nodes.into_iter().filter(|node| members.iter().all(|it| it.name != node.metadata().name())) {
+        for node in nodes
+            .into_iter()
+            .filter(|node| members.iter().all(|it| it.name != node.metadata().name()))
+        {
             let name = node.metadata().name();
             let checked = match is_ready(node) {
                 true => self.check(name, Inbox::of_node(&self.client, name), None).await,
@@ -258,16 +300,31 @@ impl Rollout {
     }
 
     /// `None` for a machine that runs its binary, and will keep it.
-    async fn check(&self, name: &str, inbox: Inbox, node: Option<Inbox>) -> Result<Option<Machine<'_>>> {
-        let status = inbox.status().await.map_err(|error| match error.downcast_ref().map(api_kube::Error::code) {
-            Some(404) => anyhow!("it does not accept upgrades: run the new binary's `trireme install` on it"),
-            _ => error,
+    async fn check(
+        &self,
+        name: &str,
+        inbox: Inbox,
+        node: Option<Inbox>,
+    ) -> Result<Option<Machine<'_>>> {
+        let status = inbox.status().await.map_err(|error| {
+            match error.downcast_ref().map(api_kube::Error::code) {
+                Some(404) => anyhow!(
+                    "it does not accept upgrades: run the new binary's `trireme install` on it"
+                ),
+                _ => error,
+            }
         })?;
         let binary = self.binaries.iter().find(|binary| binary.architecture == status.architecture);
-        let binary = binary.with_context(|| format!("none of the files is for {}", status.architecture))?;
+        let binary =
+            binary.with_context(|| format!("none of the files is for {}", status.architecture))?;
         let has_open_order = has_open_order(&status);
-        let machine =
-            Machine { name: name.to_owned(), inbox, node, delivery: Delivery::Binary(binary), has_open_order };
+        let machine = Machine {
+            name: name.to_owned(),
+            inbox,
+            node,
+            delivery: Delivery::Binary(binary),
+            has_open_order,
+        };
         if !has_open_order && machine.runs_as_ordered(&status).await.is_ok() {
             return Ok(None);
         }
@@ -336,11 +393,14 @@ impl Rollout {
                 Ok(status) => match status.state.phase_of(challenge) {
                     Some(Phase::Done) => return Ok(()),
                     Some(Phase::Failed(why)) => {
-                        return Err(objection.map_or_else(|| anyhow!("{why}"), |it| anyhow!("{it:#}; {why}")));
+                        return Err(objection
+                            .map_or_else(|| anyhow!("{why}"), |it| anyhow!("{it:#}; {why}")));
                     }
                     Some(phase) => {
-                        (last, limit) =
-                            (anyhow!("it has not finished"), self.timeout.saturating_mul(TIMEOUTS_PER_MACHINE));
+                        (last, limit) = (
+                            anyhow!("it has not finished"),
+                            self.timeout.saturating_mul(TIMEOUTS_PER_MACHINE),
+                        );
                         if *phase == Phase::AwaitingConfirmation {
                             objection = self.confirm(machine, &status, challenge).await.err();
                         }
@@ -358,14 +418,21 @@ impl Rollout {
                         }
                     }
                 },
-                Err(error) => (last, limit) = (error, self.timeout.saturating_mul(TIMEOUTS_PER_MACHINE)),
+                Err(error) => {
+                    (last, limit) = (error, self.timeout.saturating_mul(TIMEOUTS_PER_MACHINE))
+                }
             }
             tokio::time::sleep(POLL).await;
         }
         bail!("{last:#}; `journalctl -u trireme-upgrade` on it says more")
     }
 
-    async fn confirm(&self, machine: &Machine<'_>, status: &MachineStatus, challenge: &str) -> Result<()> {
+    async fn confirm(
+        &self,
+        machine: &Machine<'_>,
+        status: &MachineStatus,
+        challenge: &str,
+    ) -> Result<()> {
         machine.runs_as_ordered(status).await?;
         self.members().await?;
         let Inbox { client, path } = &machine.inbox;
@@ -382,7 +449,10 @@ impl Machine<'_> {
         };
         ensure!(status.running == binary.digest, "it runs another binary");
         if let Some(node) = &self.node {
-            ensure!(node.status().await.context("its node")?.running == binary.digest, "its node runs another binary");
+            ensure!(
+                node.status().await.context("its node")?.running == binary.digest,
+                "its node runs another binary"
+            );
         }
         Ok(())
     }
@@ -390,15 +460,19 @@ impl Machine<'_> {
 
 /// Passes if the master at this address runs with the settings of a change. Other changes need no confirmation.
 pub(super) async fn runs_with(change: &MasterChange, address: &str) -> Result<()> {
-    let MasterChange::Settings { bundle, .. } = change else { bail!("its open order is another command's") };
-    let running =
-        tokio::time::timeout(STATUS_LIMIT, cluster_settings::fetch(address)).await.context("it does not answer")??;
+    let MasterChange::Settings { bundle, .. } = change else {
+        bail!("its open order is another command's")
+    };
+    let running = tokio::time::timeout(STATUS_LIMIT, cluster_settings::fetch(address))
+        .await
+        .context("it does not answer")??;
     let running = running.context("it runs 0.4.0 or earlier")?;
     for setting in ClusterSetting::all() {
         let key = setting.key();
         let Some(wanted) = bundle.values.get(key) else { continue };
         ensure!(
-            setting.normalize(wanted) == setting.normalize(running.values.get(key).map_or(&[], Vec::as_slice)),
+            setting.normalize(wanted)
+                == setting.normalize(running.values.get(key).map_or(&[], Vec::as_slice)),
             "it runs with another value of {key}, perhaps from its unit's environment"
         );
     }

@@ -22,7 +22,11 @@ const OUTDATED_KEYS: &str = "/etc/trireme/upgrade.pub.outdated";
 
 /// Makes [`set_up`] choose the trusted keys again. A machine without any stays excluded from upgrades.
 pub fn distrust_keys(steps: &Steps) -> Result<()> {
-    if Path::new(TRUSTED_KEYS).exists() { steps.run(&["mv", TRUSTED_KEYS, OUTDATED_KEYS]) } else { Ok(()) }
+    if Path::new(TRUSTED_KEYS).exists() {
+        steps.run(&["mv", TRUSTED_KEYS, OUTDATED_KEYS])
+    } else {
+        Ok(())
+    }
 }
 
 pub async fn set_up(steps: &Steps, installation: &Installation) -> Result<()> {
@@ -34,7 +38,9 @@ pub async fn set_up(steps: &Steps, installation: &Installation) -> Result<()> {
     {
         match trusted_keys(steps, installation).await? {
             keys if keys.is_empty() => {
-                say!("  the cluster has no upgrade key, so `trireme upgrade` leaves this machine out")
+                say!(
+                    "  the cluster has no upgrade key, so `trireme upgrade` leaves this machine out"
+                )
             }
             keys => _ = steps.write(Path::new(TRUSTED_KEYS), keys.as_bytes(), 0o644)?,
         }
@@ -43,12 +49,18 @@ pub async fn set_up(steps: &Steps, installation: &Installation) -> Result<()> {
         steps.run(&["mv", OUTDATED_KEYS, &format!("{TRUSTED_KEYS}.replaced")])?;
     }
     // As after a restore from a copy.
-    if std::fs::metadata(UPGRADE_KEY).is_ok_and(|key| key.uid() != 0 || key.mode() & OF_GROUP_AND_OTHERS != 0) {
+    if std::fs::metadata(UPGRADE_KEY)
+        .is_ok_and(|key| key.uid() != 0 || key.mode() & OF_GROUP_AND_OTHERS != 0)
+    {
         steps.run(&["chown", "root:", UPGRADE_KEY])?;
         steps.run(&["chmod", "600", UPGRADE_KEY])?;
     }
     if !Path::new(STATE).exists() {
-        let state = MachineState { name: installation.name.clone(), challenge: new_challenge(), latest: None };
+        let state = MachineState {
+            name: installation.name.clone(),
+            challenge: new_challenge(),
+            latest: None,
+        };
         steps.write(Path::new(STATE), &api_json::to_vec(&state)?, 0o644)?;
     }
     if !Path::new(INBOX).exists() {
@@ -56,7 +68,8 @@ pub async fn set_up(steps: &Steps, installation: &Installation) -> Result<()> {
         steps.run(&["install", "--directory", "--mode=700", "--owner", owner, INBOX])?;
     }
     let service = include_str!("../../../../../deploy/systemd/trireme-upgrade.service");
-    if steps.write(&units::path(units::UPGRADE), service.as_bytes(), 0o644)? && units::is_active(units::UPGRADE_TRIGGER)
+    if steps.write(&units::path(units::UPGRADE), service.as_bytes(), 0o644)?
+        && units::is_active(units::UPGRADE_TRIGGER)
     {
         steps.run(&["systemctl", "daemon-reload"])?;
     }
@@ -67,14 +80,23 @@ pub async fn set_up(steps: &Steps, installation: &Installation) -> Result<()> {
 async fn trusted_keys(steps: &Steps, installation: &Installation) -> Result<String> {
     if installation.join.is_empty() {
         if Path::new(UPGRADE_KEY).exists() {
-            return Ok(UpgradeKey::from_pem(&std::fs::read_to_string(UPGRADE_KEY)?).context(UPGRADE_KEY)?.public_pem());
+            return Ok(UpgradeKey::from_pem(&std::fs::read_to_string(UPGRADE_KEY)?)
+                .context(UPGRADE_KEY)?
+                .public_pem());
         }
         let key = UpgradeKey::generate()?;
         steps.write(Path::new(UPGRADE_KEY), key.private_pem().as_bytes(), 0o600)?;
         return Ok(key.public_pem());
     }
-    let access = if installation.is_master { master::access(Vec::new())? } else { installation.node_access()? };
-    match Client::new(api_kube::Options { endpoints: installation.join.clone(), ..access })?.get(KEYS_PATH).await {
+    let access = if installation.is_master {
+        master::access(Vec::new())?
+    } else {
+        installation.node_access()?
+    };
+    match Client::new(api_kube::Options { endpoints: installation.join.clone(), ..access })?
+        .get(KEYS_PATH)
+        .await
+    {
         Ok(keys) => Ok(api_json::from_value(keys)?),
         // A master of an earlier build.
         Err(error) if matches!(error.code(), 403 | 404) => Ok(String::new()),

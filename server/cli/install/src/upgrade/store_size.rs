@@ -21,7 +21,8 @@ const PAGE_OBJECTS: usize = 50;
 pub(super) async fn warn_if_full(client: &Client) {
     match recount(client).await {
         Ok(Some(usage)) if usage.is_full() => {
-            let [used, budget] = [usage.used_bytes, usage.budget_bytes].map(|bytes| bytes as f64 / f64::from(1 << 20));
+            let [used, budget] = [usage.used_bytes, usage.budget_bytes]
+                .map(|bytes| bytes as f64 / f64::from(1 << 20));
             say!(
                 "Warning: after the upgrade the store counts as full: about {used:.1} MiB with its derived data, of a memory \
                  budget of {budget:.1} MiB. It will refuse writes that grow it, and accept deletions and heartbeats. \
@@ -30,7 +31,9 @@ pub(super) async fn warn_if_full(client: &Client) {
         }
         Ok(_) => {}
         Err(error) => {
-            say!("Warning: cannot tell whether the store fits its memory budget after the upgrade: {error:#}")
+            say!(
+                "Warning: cannot tell whether the store fits its memory budget after the upgrade: {error:#}"
+            )
         }
     }
 }
@@ -41,7 +44,9 @@ async fn recount(client: &Client) -> Result<Option<MemoryUsage>> {
     if members.iter().flat_map(|member| &member.report).any(|report| report.counts_derived_data) {
         return Ok(None);
     }
-    let Some(mut usage) = usage_in(str::from_utf8(&client.get_bytes("/metrics").await?)?) else { return Ok(None) };
+    let Some(mut usage) = usage_in(str::from_utf8(&client.get_bytes("/metrics").await?)?) else {
+        return Ok(None);
+    };
 
     let is_stored = |kind: &&Kind| kind.stored_as.is_none() && kind.verbs.contains(&"watch");
     let mut kinds: Vec<&Kind> = KINDS.iter().copied().filter(is_stored).collect();
@@ -51,10 +56,14 @@ async fn recount(client: &Client) -> Result<Option<MemoryUsage>> {
             let json = object.to_string();
             usage.used_bytes += derived_bytes(prefix.as_bytes(), json.as_bytes());
             if kind.is(&CUSTOM_RESOURCE_DEFINITION) {
-                kinds.extend(Crd::parse(json.as_bytes()).and_then(|definition| definition.storage_kind()));
+                kinds.extend(
+                    Crd::parse(json.as_bytes()).and_then(|definition| definition.storage_kind()),
+                );
             }
         };
-        for_each_object(client, kind, count).await.with_context(|| format!("listing {}", kind.plural))?;
+        for_each_object(client, kind, count)
+            .await
+            .with_context(|| format!("listing {}", kind.plural))?;
     }
     Ok(Some(usage))
 }
@@ -71,11 +80,19 @@ fn usage_in(metrics: &str) -> Option<MemoryUsage> {
 }
 
 /// Visits nothing of a kind that is not served.
-async fn for_each_object(client: &Client, kind: &Kind, mut visit: impl FnMut(&Value)) -> Result<()> {
+async fn for_each_object(
+    client: &Client,
+    kind: &Kind,
+    mut visit: impl FnMut(&Value),
+) -> Result<()> {
     let root = if kind.group.is_empty() { "api" } else { "apis" };
     let mut token = String::new();
     loop {
-        let path = format!("/{root}/{}/{}?limit={PAGE_OBJECTS}&continue={token}", kind.api_version(), kind.plural);
+        let path = format!(
+            "/{root}/{}/{}?limit={PAGE_OBJECTS}&continue={token}",
+            kind.api_version(),
+            kind.plural
+        );
         let page = match client.get(&path).await {
             Err(error) if error.code() == 404 => return Ok(()),
             other => other?,

@@ -43,21 +43,34 @@ impl EncryptedResources {
     }
 
     fn add(&mut self, name: &str, is_encrypted: bool) -> Result<(), String> {
-        let is_name = |text: &str| text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'));
+        let is_name = |text: &str| {
+            text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'))
+        };
         let (plural, group) = name.split_once('.').unwrap_or((name, ""));
         let directory = if group.is_empty() { "core" } else { group };
         let key_prefix = match (plural, group) {
             ("*", "*") => "/registry/".to_owned(),
-            (_, "events.k8s.io") => return Err(format!("{name:?} is stored in the core group: write \"events\"")),
+            (_, "events.k8s.io") => {
+                return Err(format!("{name:?} is stored in the core group: write \"events\""));
+            }
             (_, "extensions") => return Err(format!("the group of {name:?} does not exist")),
             ("*", _) if name != "*" && is_name(group) => format!("/registry/{directory}/"),
             _ if is_name(name) && !plural.is_empty() => format!("/registry/{directory}/{plural}/"),
-            _ => return Err(format!("{name:?} must look like configmaps, deployments.apps, *.apps, *. or *.*")),
+            _ => {
+                return Err(format!(
+                    "{name:?} must look like configmaps, deployments.apps, *.apps, *. or *.*"
+                ));
+            }
         };
-        if let Some(wildcard) = self.rule_of(key_prefix.as_bytes()).filter(|rule| rule.name.starts_with('*')) {
+        if let Some(wildcard) =
+            self.rule_of(key_prefix.as_bytes()).filter(|rule| rule.name.starts_with('*'))
+        {
             return Err(format!("{name:?} has no effect after {:?}: list it first", wildcard.name));
         }
-        if plural != "*" && !group.contains('.') && api_kinds::registry::by_plural(group, plural).is_none() {
+        if plural != "*"
+            && !group.contains('.')
+            && api_kinds::registry::by_plural(group, plural).is_none()
+        {
             tracing::warn!("the encryption configuration lists {name:?}, which is not a resource");
         }
         self.rules.push(Rule { name: name.to_owned(), key_prefix, is_encrypted });
@@ -68,7 +81,10 @@ impl EncryptedResources {
 /// As `-events,*.*`.
 impl fmt::Display for EncryptedResources {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = self.rules.iter().map(|rule| format!("{}{}", if rule.is_encrypted { "" } else { "-" }, rule.name));
+        let names = self
+            .rules
+            .iter()
+            .map(|rule| format!("{}{}", if rule.is_encrypted { "" } else { "-" }, rule.name));
         f.write_str(&names.collect::<Vec<_>>().join(","))
     }
 }
@@ -90,12 +106,14 @@ impl EncryptionConfig {
     /// Reads and checks a file.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
         let text = std::fs::read(path).map_err(|error| error.to_string());
-        text.and_then(|text| Self::parse(&text)).map_err(|reason| ConfigError { path: path.to_owned(), reason })
+        text.and_then(|text| Self::parse(&text))
+            .map_err(|reason| ConfigError { path: path.to_owned(), reason })
     }
 
     /// Whether a master does the same without it.
     pub fn is_default(&self) -> bool {
-        let has_only_secrets = self.resources.rules.iter().all(|rule| !rule.is_encrypted || rule.name == "secrets");
+        let has_only_secrets =
+            self.resources.rules.iter().all(|rule| !rule.is_encrypted || rule.name == "secrets");
         has_only_secrets && self.active_plugin.is_none() && !self.needs_kms_v1
     }
 
@@ -103,12 +121,14 @@ impl EncryptionConfig {
     pub fn parse(text: &[u8]) -> Result<Self, String> {
         // The parser's message may quote a key, so only its line number is shown.
         let without_quotes = |message: String| {
-            let line =
-                message.split_once("yaml: line ").and_then(|(_, rest)| rest.split_once(':')?.0.parse::<u32>().ok());
+            let line = message
+                .split_once("yaml: line ")
+                .and_then(|(_, rest)| rest.split_once(':')?.0.parse::<u32>().ok());
             let place = line.map(|line| format!(" at line {line}")).unwrap_or_default();
             format!("invalid YAML{place}{}", trireme_process::config_file::whitespace_hint(text))
         };
-        let file = api_schema::parse::yaml(text).map_err(|error| without_quotes(error.to_string()))?.value;
+        let file =
+            api_schema::parse::yaml(text).map_err(|error| without_quotes(error.to_string()))?.value;
         if file["kind"] != "EncryptionConfiguration" {
             return Err("not an EncryptionConfiguration".to_owned());
         }
@@ -122,7 +142,8 @@ impl EncryptionConfig {
     fn add_entry(&mut self, entry: &Value) -> Result<(), String> {
         let providers = list(entry, "providers")?;
         for (index, provider) in providers.iter().enumerate() {
-            let fields = provider.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+            let fields =
+                provider.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
             let names: Vec<&str> = fields.map(|(name, _)| name.as_str()).collect();
             let outcome = match names[..] {
                 ["kms"] => self.add_plugin(&provider["kms"], index == 0),
@@ -132,7 +153,8 @@ impl EncryptionConfig {
             outcome.map_err(|reason| format!("providers[{index}]: {reason}"))?;
         }
         for name in list(entry, "resources")? {
-            self.resources.add(name.as_str().unwrap_or_default(), providers[0]["identity"].is_null())?;
+            self.resources
+                .add(name.as_str().unwrap_or_default(), providers[0]["identity"].is_null())?;
         }
         Ok(())
     }
@@ -148,7 +170,10 @@ impl EncryptionConfig {
             _ => return Err("kms.apiVersion must be v2"),
         }
         let name = text("name");
-        if name.is_empty() || name.contains(':') || self.plugins.iter().any(|other| other.name == name) {
+        if name.is_empty()
+            || name.contains(':')
+            || self.plugins.iter().any(|other| other.name == name)
+        {
             return Err("kms.name must be unique, not empty, and without a colon");
         }
         if !text("endpoint").starts_with("unix:/") {
@@ -194,7 +219,8 @@ mod tests {
 
     #[test]
     fn the_first_matching_entry_decides() {
-        let entries = [("events, '*.batch'", PLAIN), ("'*.', events.a.io, deployments.apps", "{aescbc: {}}")];
+        let entries =
+            [("events, '*.batch'", PLAIN), ("'*.', events.a.io, deployments.apps", "{aescbc: {}}")];
         let some = parse(&entries).unwrap().resources;
         let all = parse(&[entries[0], ("'*.*'", KMS)]).unwrap().resources;
         for (resource, expected) in [
@@ -214,7 +240,11 @@ mod tests {
 
     #[test]
     fn only_a_first_provider_is_active() {
-        assert!(parse(&[("secrets", &format!("{{aesgcm: {{}}}}, {KMS}")), ("pods", PLAIN)]).unwrap().is_default());
+        assert!(
+            parse(&[("secrets", &format!("{{aesgcm: {{}}}}, {KMS}")), ("pods", PLAIN)])
+                .unwrap()
+                .is_default()
+        );
         assert_eq!(parse(&[("secrets", KMS)]).unwrap().active_plugin.unwrap().timeout_ms, 3000);
         assert!(parse(&[("secrets", "{kms: {name: a}}")]).unwrap().needs_kms_v1);
     }
@@ -242,7 +272,10 @@ mod tests {
 
     #[test]
     fn a_syntax_error_names_its_line_and_quotes_nothing() {
-        let error = EncryptionConfig::parse(b"kind: EncryptionConfiguration\nresources:\n- *.example.com\n").err();
+        let error = EncryptionConfig::parse(
+            b"kind: EncryptionConfiguration\nresources:\n- *.example.com\n",
+        )
+        .err();
         assert_eq!(error.as_deref(), Some("invalid YAML at line 3"));
     }
 }

@@ -37,7 +37,10 @@ impl Envelope {
     pub(crate) fn generate(plugin: &KmsPlugin, key_id: String) -> Result<Self, KmsError> {
         let key = rand::random::<[u8; 32]>().to_vec();
         let wrapped_key = STANDARD.encode(plugin.encrypt(&key, &key_id)?.encode_to_vec());
-        Ok(Self { file: WrappedFile { kms: plugin.clone(), key_id, wrapped_key, keyring: String::new() }, key })
+        Ok(Self {
+            file: WrappedFile { kms: plugin.clone(), key_id, wrapped_key, keyring: String::new() },
+            key,
+        })
     }
 
     /// Decrypts a file. Blocks. It asks a plugin unless `known` has the key: the configured one of the file's name, if there is one.
@@ -46,7 +49,11 @@ impl Envelope {
         configured: &[KmsPlugin],
         known: Option<Self>,
     ) -> Result<(Self, String), KmsError> {
-        let plugin = configured.iter().find(|plugin| plugin.name == file.kms.name).unwrap_or(&file.kms).clone();
+        let plugin = configured
+            .iter()
+            .find(|plugin| plugin.name == file.kms.name)
+            .unwrap_or(&file.kms)
+            .clone();
         let key = match known {
             Some(known) if known.file.wrapped_key == file.wrapped_key => known.key,
             _ => {
@@ -56,7 +63,9 @@ impl Envelope {
             }
         };
         let envelope = Self { file, key };
-        let text = envelope.text().ok_or_else(|| plugin.error("it has the wrong key, or the file is damaged"))?;
+        let text = envelope
+            .text()
+            .ok_or_else(|| plugin.error("it has the wrong key, or the file is damaged"))?;
         Ok((envelope, text))
     }
 
@@ -67,7 +76,11 @@ impl Envelope {
     fn text(&self) -> Option<String> {
         let mut bytes = STANDARD.decode(&self.file.keyring).ok()?;
         let (nonce, ciphertext) = bytes.split_first_chunk_mut()?;
-        let text = self.cipher()?.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(PURPOSE), ciphertext);
+        let text = self.cipher()?.open_in_place(
+            Nonce::assume_unique_for_key(*nonce),
+            Aad::from(PURPOSE),
+            ciphertext,
+        );
         String::from_utf8(text.ok()?.to_vec()).ok()
     }
 
@@ -78,7 +91,11 @@ impl Envelope {
             let mut bytes = text.as_bytes().to_vec();
             self.cipher()
                 .expect("the key is new, or has decrypted the file")
-                .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(PURPOSE), &mut bytes)
+                .seal_in_place_append_tag(
+                    Nonce::assume_unique_for_key(nonce),
+                    Aad::from(PURPOSE),
+                    &mut bytes,
+                )
                 .expect("a keyring is far below the cipher's limit");
             self.file.keyring = STANDARD.encode([&nonce[..], &bytes].concat());
         }

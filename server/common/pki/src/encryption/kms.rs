@@ -88,7 +88,8 @@ impl KmsPlugin {
     /// The name of the relay that `trireme install` sets up for its socket. It has a hash, because a socket's path is short.
     pub fn relay_name(&self) -> String {
         let hash = digest(&SHA256, self.socket_address().as_bytes());
-        let number = u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"));
+        let number =
+            u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"));
         format!("trireme-kms-{number:016x}")
     }
 
@@ -123,10 +124,17 @@ impl KmsPlugin {
 
     /// Encrypts a key, and checks that the plugin can decrypt it again. Blocks.
     pub(super) fn encrypt(&self, key: &[u8], key_id: &str) -> Result<WrappedKey, KmsError> {
-        let request = Request { data: key.to_vec(), uid: uuid::Uuid::new_v4().to_string(), ..Request::default() };
+        let request = Request {
+            data: key.to_vec(),
+            uid: uuid::Uuid::new_v4().to_string(),
+            ..Request::default()
+        };
         let wrapped: WrappedKey = self.call("Encrypt", request)?;
         if wrapped.key_id != key_id {
-            return Err(self.error(format!("it encrypts with the key {}, but reports {key_id}", wrapped.key_id)));
+            return Err(self.error(format!(
+                "it encrypts with the key {}, but reports {key_id}",
+                wrapped.key_id
+            )));
         }
         if self.decrypt(wrapped.clone())? != key {
             return Err(self.error("it does not decrypt what it has encrypted"));
@@ -138,38 +146,62 @@ impl KmsPlugin {
     pub fn decrypt(&self, wrapped: WrappedKey) -> Result<Vec<u8>, KmsError> {
         let WrappedKey { ciphertext, key_id, annotations } = wrapped;
         // prost reads a message whose only field is bytes as a `Vec<u8>`.
-        self.call("Decrypt", Request { data: ciphertext, uid: uuid::Uuid::new_v4().to_string(), key_id, annotations })
+        self.call(
+            "Decrypt",
+            Request {
+                data: ciphertext,
+                uid: uuid::Uuid::new_v4().to_string(),
+                key_id,
+                annotations,
+            },
+        )
     }
 
     pub(super) fn error(&self, reason: impl Into<String>) -> KmsError {
         KmsError { plugin: self.clone(), reason: reason.into(), is_unavailable: false }
     }
 
-    fn call<R: Message + Default + 'static>(&self, method: &str, request: Request) -> Result<R, KmsError> {
+    fn call<R: Message + Default + 'static>(
+        &self,
+        method: &str,
+        request: Request,
+    ) -> Result<R, KmsError> {
         let timeout = Duration::from_millis(self.timeout_ms);
         let run = || -> Result<R, Status> {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let exchange = Box::pin(self.exchange(method, request));
             let outcome = runtime.block_on(async { tokio::time::timeout(timeout, exchange).await });
-            outcome.map_err(|_| Status::deadline_exceeded(format!("no response within {timeout:?}")))?
+            outcome
+                .map_err(|_| Status::deadline_exceeded(format!("no response within {timeout:?}")))?
         };
         // On another thread, because the caller's may be running a runtime.
         let outcome = std::thread::scope(|scope| scope.spawn(run).join());
         outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map_err(|status| {
             // Only a failure of the connection has a source.
             let is_unavailable =
-                matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded) || status.source().is_some();
-            KmsError { is_unavailable, ..self.error(format!("{method} failed: {}", status.message())) }
+                matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded)
+                    || status.source().is_some();
+            KmsError {
+                is_unavailable,
+                ..self.error(format!("{method} failed: {}", status.message()))
+            }
         })
     }
 
-    async fn exchange<R: Message + Default + 'static>(&self, method: &str, request: Request) -> Result<R, Status> {
+    async fn exchange<R: Message + Default + 'static>(
+        &self,
+        method: &str,
+        request: Request,
+    ) -> Result<R, Status> {
         let plugin = self.clone();
         let dial = tower::service_fn(move |_| plugin.clone().connect());
         let channel = Endpoint::from_static("http://localhost").connect_with_connector_lazy(dial);
-        let mut client = tonic::client::Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+        let mut client =
+            tonic::client::Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
         client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-        let path = format!("/v2.KeyManagementService/{method}").try_into().expect("a method's name fits a path");
+        let path = format!("/v2.KeyManagementService/{method}")
+            .try_into()
+            .expect("a method's name fits a path");
         let codec = tonic_prost::ProstCodec::<Request, R>::default();
         Ok(client.unary(tonic::Request::new(request), path, codec).await?.into_inner())
     }

@@ -12,7 +12,9 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::http2_frame::{FrameHeader, HEADER_BYTES, HEADERS, PADDED, PAYLOAD_BYTES_MAX, PREFACE, WITH_PRIORITY};
+use super::http2_frame::{
+    FrameHeader, HEADER_BYTES, HEADERS, PADDED, PAYLOAD_BYTES_MAX, PREFACE, WITH_PRIORITY,
+};
 use super::{hpack, huffman};
 
 /// `:authority` in the static table of header compression (RFC 7541, appendix A).
@@ -80,7 +82,9 @@ impl Rewrite {
             self.skip -= now;
             self.pass(now);
         }
-        let Some(FrameHeader { length, kind, flags }) = FrameHeader::read(&self.held) else { return false };
+        let Some(FrameHeader { length, kind, flags }) = FrameHeader::read(&self.held) else {
+            return false;
+        };
         if kind != HEADERS {
             self.pass(HEADER_BYTES);
             self.skip = length;
@@ -90,7 +94,9 @@ impl Rewrite {
             self.is_done = true;
             return false;
         }
-        let Some(block) = self.held.get_mut(HEADER_BYTES..HEADER_BYTES + length) else { return false };
+        let Some(block) = self.held.get_mut(HEADER_BYTES..HEADER_BYTES + length) else {
+            return false;
+        };
         self.has_rewritten |= rewrite(block, flags).is_some();
         self.is_done = !self.has_rewritten;
         self.pass(HEADER_BYTES + length);
@@ -106,7 +112,8 @@ fn rewrite(block: &mut [u8], flags: u8) -> Option<()> {
         at = field.place.end;
         if field.index == AUTHORITY || block.get(field.name.place)? == b":authority" {
             let value = block.get_mut(field.value.place)?;
-            let text = if field.value.is_compressed { huffman::decode(value)? } else { value.to_vec() };
+            let text =
+                if field.value.is_compressed { huffman::decode(value)? } else { value.to_vec() };
             if text.is_empty() || http::uri::Authority::try_from(&text[..]).is_ok() {
                 return None;
             }
@@ -152,7 +159,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for AuthorityRewriter<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for AuthorityRewriter<S> {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
@@ -188,7 +199,12 @@ mod tests {
     /// A request as grpc-go sends it, with this authority (compressed where the first bit of its length is set).
     fn request(authority: &[u8]) -> Vec<u8> {
         // POST, a path to be remembered, the authority, a name of its own.
-        frame(HEADERS, 4, &[&[0x83, 0x86, 0x44, 2, b'/', b'x', 0x41], authority, &[0x40, 1, b'n', 1, b'v']].concat())
+        frame(
+            HEADERS,
+            4,
+            &[&[0x83, 0x86, 0x44, 2, b'/', b'x', 0x41], authority, &[0x40, 1, b'n', 1, b'v']]
+                .concat(),
+        )
     }
 
     async fn check(what: &str, sent: &[Vec<u8>], expected: &[Vec<u8>]) {
@@ -205,12 +221,21 @@ mod tests {
         let begin = [PREFACE.to_vec(), frame(4, 0, &[0; 6])].concat();
         let data = frame(0, 1, b"https://stays");
         let plain = |text: &str| [&[text.len() as u8], text.as_bytes()].concat();
-        let (url, rewritten) = (request(&plain("https://10.0.0.1:2379")), request(&plain(&"a".repeat(21))));
+        let (url, rewritten) =
+            (request(&plain("https://10.0.0.1:2379")), request(&plain(&"a".repeat(21))));
         let right = request(&plain("10.0.0.1:2379"));
-        check("a URL", &[begin.clone(), url.clone(), data.clone()], &[begin.clone(), rewritten.clone(), data.clone()])
-            .await;
-        check("again", &[begin.clone(), url.clone(), url.clone()], &[begin.clone(), rewritten.clone(), rewritten])
-            .await;
+        check(
+            "a URL",
+            &[begin.clone(), url.clone(), data.clone()],
+            &[begin.clone(), rewritten.clone(), data.clone()],
+        )
+        .await;
+        check(
+            "again",
+            &[begin.clone(), url.clone(), url.clone()],
+            &[begin.clone(), rewritten.clone(), rewritten],
+        )
+        .await;
         let all = [begin.clone(), right, data, url];
         check("host and port first", &all, &all).await;
         let cut = [begin.clone(), request(&plain("https://10.0.0.1:2379"))[..20].to_vec()];
@@ -224,17 +249,27 @@ mod tests {
     #[tokio::test]
     async fn every_malformed_authority_is_rewritten() {
         let named = |text: &str| {
-            frame(HEADERS, 4, &[&[0x40, 10][..], b":authority", &[text.len() as u8], text.as_bytes()].concat())
+            frame(
+                HEADERS,
+                4,
+                &[&[0x40, 10][..], b":authority", &[text.len() as u8], text.as_bytes()].concat(),
+            )
         };
         for text in ["/a/b", "a%2Fb", "#initially=[a:1;b:2]", "a:1,b:2"] {
-            check(text, &[PREFACE.to_vec(), named(text)], &[PREFACE.to_vec(), named(&"a".repeat(text.len()))]).await;
+            check(
+                text,
+                &[PREFACE.to_vec(), named(text)],
+                &[PREFACE.to_vec(), named(&"a".repeat(text.len()))],
+            )
+            .await;
         }
     }
 
     #[test]
     fn a_compressed_authority_keeps_both_lengths() {
         // RFC 7541, C.6.1.
-        let mut block = *b"\x41\x91\x9d\x29\xad\x17\x18\x63\xc7\x8f\x0b\x97\xc8\xe9\xae\x82\xae\x43\xd3";
+        let mut block =
+            *b"\x41\x91\x9d\x29\xad\x17\x18\x63\xc7\x8f\x0b\x97\xc8\xe9\xae\x82\xae\x43\xd3";
         assert_eq!(huffman::decode(&block[2..]).unwrap(), b"https://www.example.com");
         assert_eq!(rewrite(&mut block, 0), Some(()));
         assert_eq!(huffman::decode(&block[2..]).unwrap(), b"aabbbbbbbbbbbbbbbbbbbbb");

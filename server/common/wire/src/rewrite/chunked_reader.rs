@@ -20,7 +20,11 @@ impl ChunkedReader {
 }
 
 impl AsyncRead for ChunkedReader {
-    fn poll_read(mut self: Pin<&mut Self>, _: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let left = &self.bytes[self.read..];
         let now = self.step.min(left.len()).min(buffer.remaining());
         buffer.put_slice(&left[..now]);

@@ -49,7 +49,13 @@ pub fn field(block: &[u8], mut at: usize) -> Option<Field> {
         let index = integer(block, &mut at, index_bits)?;
         let name = if index == 0 { text(block, &mut at)? } else { Text::default() };
         let value = text(block, &mut at)?;
-        return Some(Field { index, name, value, is_remembered: index_bits == 6, place: start..at });
+        return Some(Field {
+            index,
+            name,
+            value,
+            is_remembered: index_bits == 6,
+            place: start..at,
+        });
     }
 }
 
@@ -87,10 +93,19 @@ mod tests {
     #[test]
     fn fields_are_found_in_a_block() {
         // The table's size, POST, a path to be remembered, a name of its own.
-        let block = [&[0x3f, 0xe1, 0x1f, 0x83, 0x44, 2][..], b"/x", &[0, 1], b"n", &[0x82, 0xff, 0xff]].concat();
-        let check = |at: usize, index: usize, name: Range<usize>, value: Range<usize>, place: Range<usize>| {
+        let block =
+            [&[0x3f, 0xe1, 0x1f, 0x83, 0x44, 2][..], b"/x", &[0, 1], b"n", &[0x82, 0xff, 0xff]]
+                .concat();
+        let check = |at: usize,
+                     index: usize,
+                     name: Range<usize>,
+                     value: Range<usize>,
+                     place: Range<usize>| {
             let found = field(&block, at).expect("a field");
-            assert_eq!((found.index, found.name.place, found.value.place, found.place), (index, name, value, place));
+            assert_eq!(
+                (found.index, found.name.place, found.value.place, found.place),
+                (index, name, value, place)
+            );
         };
         check(0, 3, 0..0, 0..0, 3..4);
         check(4, 4, 0..0, 6..8, 4..8);

@@ -28,7 +28,11 @@ impl FrameHeader {
     /// The header that these bytes begin with; `None` when more have to come.
     pub(super) fn read(bytes: &[u8]) -> Option<Self> {
         let &[a, b, c, kind, flags, ..] = bytes.get(..HEADER_BYTES)? else { return None };
-        Some(Self { length: usize::from(a) << 16 | usize::from(b) << 8 | usize::from(c), kind, flags })
+        Some(Self {
+            length: usize::from(a) << 16 | usize::from(b) << 8 | usize::from(c),
+            kind,
+            flags,
+        })
     }
 }
 

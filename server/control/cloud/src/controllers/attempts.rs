@@ -23,7 +23,9 @@ pub struct Attempts<Q>(HashMap<String, Attempt<Q>>);
 
 impl<Q: PartialEq> Attempts<Q> {
     pub fn is_due(&self, uid: &str, question: &Q) -> bool {
-        self.0.get(uid).is_none_or(|last| last.question != *question || last.again <= Instant::now())
+        self.0
+            .get(uid)
+            .is_none_or(|last| last.question != *question || last.again <= Instant::now())
     }
 
     /// The last question about an object, if the provider has granted or refused it.
@@ -32,14 +34,28 @@ impl<Q: PartialEq> Attempts<Q> {
     }
 
     /// Notes a result, which holds for `period` unless it is a failure. Returns the message of a failure that is new.
-    pub fn record(&mut self, uid: &str, question: Q, result: Result<()>, period: Duration) -> Option<String> {
-        let is_answered = result.as_ref().err().is_none_or(|error| error.code() == Code::FailedPrecondition);
+    pub fn record(
+        &mut self,
+        uid: &str,
+        question: Q,
+        result: Result<()>,
+        period: Duration,
+    ) -> Option<String> {
+        let is_answered =
+            result.as_ref().err().is_none_or(|error| error.code() == Code::FailedPrecondition);
         let (period, failure) = match result {
             Err(error) if error.code() == Code::Aborted => (Duration::ZERO, None),
-            Err(error) if error.code() != Code::Unimplemented => (RETRY_PERIOD, Some(error.message().to_owned())),
+            Err(error) if error.code() != Code::Unimplemented => {
+                (RETRY_PERIOD, Some(error.message().to_owned()))
+            }
             _ => (period, None),
         };
-        let attempt = Attempt { question, again: Instant::now() + period, failure: failure.clone(), is_answered };
+        let attempt = Attempt {
+            question,
+            again: Instant::now() + period,
+            failure: failure.clone(),
+            is_answered,
+        };
         let last = self.0.insert(uid.to_owned(), attempt);
         failure.filter(|failure| last.and_then(|last| last.failure).as_ref() != Some(failure))
     }

@@ -43,7 +43,8 @@ async fn balance(cluster: &Cluster, provider: &dyn Provider) {
 }
 
 async fn tend_machines(cluster: &Cluster, provider: &dyn Provider) {
-    let (mut of_nodes, mut of_routes, mut set_aside) = (Attempts::default(), Attempts::default(), SetAside::default());
+    let (mut of_nodes, mut of_routes, mut set_aside) =
+        (Attempts::default(), Attempts::default(), SetAside::default());
     while provider.has_resources() {
         let revision = cluster.store.snapshot().revision();
         nodes::pass(cluster, provider, &mut of_nodes, &mut set_aside).await;

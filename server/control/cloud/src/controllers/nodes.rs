@@ -26,14 +26,27 @@ pub async fn pass(
     attempts.prune();
     for node in cluster.list::<Node>(MACHINES, "") {
         set_aside
-            .run(cluster, &NODE, node.metadata(), Box::pin(attempt(cluster, provider, attempts, node.clone())))
+            .run(
+                cluster,
+                &NODE,
+                node.metadata(),
+                Box::pin(attempt(cluster, provider, attempts, node.clone())),
+            )
             .await;
     }
 }
 
-async fn attempt(cluster: &Cluster, provider: &dyn Provider, attempts: &mut Attempts<[bool; 2]>, mut node: Node) {
-    let (uid, is_new, is_ready) = (node.metadata().uid().to_owned(), has_taint(&node, UNINITIALIZED), is_ready(&node));
-    if (is_new || node.spec().has(NodeSpec::PROVIDER_ID)) && attempts.is_due(&uid, &[is_new, is_ready]) {
+async fn attempt(
+    cluster: &Cluster,
+    provider: &dyn Provider,
+    attempts: &mut Attempts<[bool; 2]>,
+    mut node: Node,
+) {
+    let (uid, is_new, is_ready) =
+        (node.metadata().uid().to_owned(), has_taint(&node, UNINITIALIZED), is_ready(&node));
+    if (is_new || node.spec().has(NodeSpec::PROVIDER_ID))
+        && attempts.is_due(&uid, &[is_new, is_ready])
+    {
         let result = reconcile(cluster, provider, &mut node).await;
         let period = if is_ready { RESYNC_PERIOD } else { RETRY_PERIOD };
         if let Some(failure) = attempts.record(&uid, [is_new, is_ready], result, period) {
@@ -53,8 +66,11 @@ async fn reconcile(cluster: &Cluster, provider: &dyn Provider, node: &mut Node) 
         State::Running | State::ShutDown => {}
     }
     if !instance.addresses.is_empty() && instance.addresses != describe(node).addresses {
-        let addresses: Vec<_> =
-            instance.addresses.iter().map(|it| typed!(NodeAddress { type: it.r#type, address: it.address })).collect();
+        let addresses: Vec<_> = instance
+            .addresses
+            .iter()
+            .map(|it| typed!(NodeAddress { type: it.r#type, address: it.address }))
+            .collect();
         cluster.patch_status(&NODE, node, typed!(Node { status: { addresses } })).await?;
     }
     if has_taint(node, UNINITIALIZED) {
@@ -64,7 +80,9 @@ async fn reconcile(cluster: &Cluster, provider: &dyn Provider, node: &mut Node) 
     let is_shut_down = instance.state() == State::ShutDown && !is_ready(node);
     if is_shut_down != has_taint(node, SHUT_DOWN) {
         let mut taints = taints_except(node, SHUT_DOWN);
-        taints.extend(is_shut_down.then(|| typed!(Taint { key: SHUT_DOWN, effect: TaintEffect::NoSchedule })));
+        taints.extend(
+            is_shut_down.then(|| typed!(Taint { key: SHUT_DOWN, effect: TaintEffect::NoSchedule })),
+        );
         cluster.patch(&NODE, node, typed!(Node { spec: { taints } })).await?;
     }
     Ok(())

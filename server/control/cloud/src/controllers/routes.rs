@@ -15,10 +15,16 @@ const CONDITION: &str = "NetworkUnavailable";
 
 pub async fn pass(cluster: &Cluster, provider: &dyn Provider, attempts: &mut Attempts<Vec<Route>>) {
     let mut nodes = cluster.list::<Node>(MACHINES, "");
-    nodes.retain(|node| node.spec().has(NodeSpec::PROVIDER_ID) && node.spec().has(NodeSpec::POD_CIDR));
+    nodes.retain(|node| {
+        node.spec().has(NodeSpec::PROVIDER_ID) && node.spec().has(NodeSpec::POD_CIDR)
+    });
     let wanted = nodes.iter().flat_map(routes_of).collect();
     if attempts.is_due("", &wanted) {
-        let result = contain_future(Part::Controller, Box::pin(reconcile(cluster, provider, nodes, &wanted))).await;
+        let result = contain_future(
+            Part::Controller,
+            Box::pin(reconcile(cluster, provider, nodes, &wanted)),
+        )
+        .await;
         let result = result.unwrap_or_else(|panic| Err(Status::internal(panic.to_string())));
         if let Some(failure) = attempts.record("", wanted, result, RESYNC_PERIOD) {
             tracing::warn!(failure, "the cloud's routes are not as the nodes need them");
@@ -27,7 +33,12 @@ pub async fn pass(cluster: &Cluster, provider: &dyn Provider, attempts: &mut Att
 }
 
 /// Goes on after a failure, and returns the first.
-async fn reconcile(cluster: &Cluster, provider: &dyn Provider, nodes: Vec<Node>, wanted: &[Route]) -> Result<()> {
+async fn reconcile(
+    cluster: &Cluster,
+    provider: &dyn Provider,
+    nodes: Vec<Node>,
+    wanted: &[Route],
+) -> Result<()> {
     let (present, mut result) = (provider.routes().await?, Ok(()));
     for route in missing(present.clone(), wanted) {
         result = result.and(provider.delete_route(route).await);
@@ -53,7 +64,10 @@ async fn report(cluster: &Cluster, node: &mut Node, created: &Result<()>) -> Res
     }
     let mut conditions = node.status().conditions().clone();
     conditions.remove_condition(CONDITION);
-    conditions.set_condition(typed!(NodeCondition { type: CONDITION, status, reason, message }), cluster.api.now_us());
+    conditions.set_condition(
+        typed!(NodeCondition { type: CONDITION, status, reason, message }),
+        cluster.api.now_us(),
+    );
     cluster.patch_status(&NODE, node, typed!(Node { status: { conditions } })).await
 }
 

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use api_kinds::core::service::{SERVICE, has_health_check};
 use api_kinds::networking::cidr::ANNOUNCED_CONDITION;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
-use api_types::core::{self, LoadBalancerIngress, Service, ServicePort, ServiceSpec, ServiceStatus, ServiceType};
+use api_types::core::{
+    self, LoadBalancerIngress, Service, ServicePort, ServiceSpec, ServiceStatus, ServiceType,
+};
 use api_types::discovery::EndpointSlice;
 use api_types::meta::Condition;
 use api_types::{ConditionStatus, ListOf, View, typed};
@@ -79,7 +81,9 @@ async fn attempt(
             true => ensure(cluster, provider, &mut service, balancer).await,
             false => release(cluster, provider, &mut service, balancer).await,
         };
-        if let Some(failure) = attempts.record(&uid, (wanted, service.status().clone()), result, RESYNC_PERIOD) {
+        if let Some(failure) =
+            attempts.record(&uid, (wanted, service.status().clone()), result, RESYNC_PERIOD)
+        {
             cluster.warn(&SERVICE, service.metadata(), "SyncLoadBalancerFailed", &failure).await;
         }
     }
@@ -128,14 +132,23 @@ async fn release(
     }
     match provider.delete_load_balancer(balancer).await {
         Err(failure) if failure.code() != Code::Unimplemented => Err(failure),
-        _ => cluster.patch(&SERVICE, service, typed!(Service { metadata: { finalizers: others } })).await,
+        _ => {
+            cluster
+                .patch(&SERVICE, service, typed!(Service { metadata: { finalizers: others } }))
+                .await
+        }
     }
 }
 
-async fn publish(cluster: &Cluster, service: &mut Service, status: &LoadBalancerStatus) -> Result<()> {
+async fn publish(
+    cluster: &Cluster,
+    service: &mut Service,
+    status: &LoadBalancerStatus,
+) -> Result<()> {
     let mode = if status.delivery() == Delivery::Proxied { "Proxy" } else { "VIP" };
     let ips = status.ips.iter().map(|ip| typed!(LoadBalancerIngress { ip, ip_mode: mode }));
-    let hostnames = status.hostnames.iter().map(|hostname| typed!(LoadBalancerIngress { hostname }));
+    let hostnames =
+        status.hostnames.iter().map(|hostname| typed!(LoadBalancerIngress { hostname }));
     let ingress: Vec<_> = ips.chain(hostnames).collect();
     let is_announced = status.delivery() == Delivery::Announced;
     let earlier = service.status().conditions();
@@ -152,17 +165,25 @@ async fn publish(cluster: &Cluster, service: &mut Service, status: &LoadBalancer
         conditions.set_condition(announced, cluster.api.now_us());
     }
     cluster
-        .patch_status(&SERVICE, service, typed!(Service { status: { load_balancer: { ingress }, conditions } }))
+        .patch_status(
+            &SERVICE,
+            service,
+            typed!(Service { status: { load_balancer: { ingress }, conditions } }),
+        )
         .await
 }
 
 fn backends(cluster: &Cluster, service: &Service, nodes: &[core::Node]) -> Vec<Node> {
-    let (mut nodes, metadata): (Vec<_>, _) = (nodes.iter().map(describe).collect(), service.metadata());
+    let (mut nodes, metadata): (Vec<_>, _) =
+        (nodes.iter().map(describe).collect(), service.metadata());
     if has_health_check(service.json()) {
         let slices = cluster.list::<EndpointSlice>(SLICES, metadata.namespace());
-        let own = slices.iter().filter(|slice| slice.metadata().labels().at(SERVICE_NAME) == metadata.name());
-        let ready =
-            own.flat_map(EndpointSlice::endpoints).filter(|endpoint| endpoint.conditions().ready() != Some(false));
+        let own = slices
+            .iter()
+            .filter(|slice| slice.metadata().labels().at(SERVICE_NAME) == metadata.name());
+        let ready = own
+            .flat_map(EndpointSlice::endpoints)
+            .filter(|endpoint| endpoint.conditions().ready() != Some(false));
         let hosts: BTreeSet<_> = ready.map(|endpoint| endpoint.node_name()).collect();
         nodes.retain(|node| hosts.is_empty() || hosts.contains(&*node.name));
     }
@@ -181,7 +202,11 @@ fn load_balancer(service: &Service, nodes: Vec<Node>) -> LoadBalancer {
         uid: metadata.uid().to_owned(),
         namespace: metadata.namespace().to_owned(),
         name: metadata.name().to_owned(),
-        annotations: metadata.annotations().iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        annotations: metadata
+            .annotations()
+            .iter()
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect(),
         ports: spec.ports().iter().map(port).collect(),
         ip_families: spec.ip_families().iter().flatten().map(|family| family.to_string()).collect(),
         requested_ip: spec.load_balancer_ip().to_owned(),

@@ -15,7 +15,9 @@ pub struct Grpc(CloudProviderClient<Channel>);
 
 impl Grpc {
     pub fn new(endpoint: Endpoint) -> Self {
-        Self(CloudProviderClient::new(endpoint.connect_timeout(CALL_LIMIT).timeout(CALL_LIMIT).connect_lazy()))
+        Self(CloudProviderClient::new(
+            endpoint.connect_timeout(CALL_LIMIT).timeout(CALL_LIMIT).connect_lazy(),
+        ))
     }
 }
 

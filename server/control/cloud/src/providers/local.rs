@@ -11,7 +11,8 @@ use api_kinds::networking::cidr::{ANNOUNCED_CONDITION, Family, IpNet};
 use api_kinds::pod::POD;
 use api_types::View;
 use api_types::core::{
-    ContainerPort, LoadBalancerIngress, Node, Pod, PodPhase, Protocol, Service, ServicePort, ServiceSpec,
+    ContainerPort, LoadBalancerIngress, Node, Pod, PodPhase, Protocol, Service, ServicePort,
+    ServiceSpec,
 };
 use tonic::{Result, Status, async_trait};
 
@@ -44,7 +45,9 @@ impl FromStr for AddressRange {
             _ => first.parse().ok().zip(last.parse().ok()),
         };
         let range = ends.map(|(first, last)| first..=last).filter(|range| !range.is_empty());
-        range.map(Self).ok_or("expected IPv4 addresses, as 192.0.2.200-192.0.2.250 or 192.0.2.192/26")
+        range
+            .map(Self)
+            .ok_or("expected IPv4 addresses, as 192.0.2.200-192.0.2.250 or 192.0.2.192/26")
     }
 }
 
@@ -65,9 +68,11 @@ impl Provider for Local {
             return Err(Status::unimplemented("no node runs containers"));
         }
         let services = self.cluster.list::<Service>(BALANCED_SERVICES, "").into_iter();
-        let (own, others): (Vec<_>, Vec<_>) = services.partition(|service| service.metadata().uid() == balancer.uid);
+        let (own, others): (Vec<_>, Vec<_>) =
+            services.partition(|service| service.metadata().uid() == balancer.uid);
         let mut ips = Vec::new();
-        if balancer.annotations.get(VIRTUAL_ADDRESS).is_some_and(|it| it == "true") && has_family(&balancer, Family::V4)
+        if balancer.annotations.get(VIRTUAL_ADDRESS).is_some_and(|it| it == "true")
+            && has_family(&balancer, Family::V4)
         {
             ips.extend(self.virtual_address.map(|address| address.to_string()));
         }
@@ -75,7 +80,8 @@ impl Provider for Local {
             ips.push(self.pool_address(&balancer, &own, &others)?.to_string());
             Delivery::Announced
         } else {
-            let free = free_nodes(&balancer, &own, &others, &self.cluster.list(HOST_PORT_PODS, ""))?;
+            let free =
+                free_nodes(&balancer, &own, &others, &self.cluster.list(HOST_PORT_PODS, ""))?;
             let mut nodes = self.cluster.list::<Node>(MACHINES, "");
             nodes.retain(|node| free.contains(node.metadata().name()));
             ips.extend(nodes.iter().flat_map(|node| published_addresses(&balancer, node)));
@@ -89,22 +95,37 @@ impl Provider for Local {
 }
 
 impl Local {
-    fn pool_address(&self, balancer: &LoadBalancer, own: &[Service], others: &[Service]) -> Result<Ipv4Addr> {
+    fn pool_address(
+        &self,
+        balancer: &LoadBalancer,
+        own: &[Service],
+        others: &[Service],
+    ) -> Result<Ipv4Addr> {
         if !has_family(balancer, Family::V4) {
-            return Err(Status::failed_precondition("--load-balancer-pool has IPv4 addresses only"));
+            return Err(Status::failed_precondition(
+                "--load-balancer-pool has IPv4 addresses only",
+            ));
         }
         let held = |services: &[Service]| -> BTreeSet<Ipv4Addr> {
             services.iter().flat_map(ingress).filter_map(|point| point.ip().parse().ok()).collect()
         };
         let (taken, requested) = (held(others), &balancer.requested_ip);
-        let is_free = |ip: &Ipv4Addr| !taken.contains(ip) && self.pool.iter().any(|range| range.0.contains(ip));
+        let is_free = |ip: &Ipv4Addr| {
+            !taken.contains(ip) && self.pool.iter().any(|range| range.0.contains(ip))
+        };
         if !requested.is_empty() {
-            let refusal =
-                || Status::failed_precondition(format!("{requested} is not a free address of --load-balancer-pool"));
+            let refusal = || {
+                Status::failed_precondition(format!(
+                    "{requested} is not a free address of --load-balancer-pool"
+                ))
+            };
             return requested.parse().ok().filter(is_free).ok_or_else(refusal);
         }
-        let mut candidates = held(own).into_iter().chain(self.pool.iter().flat_map(|range| range.0.clone()));
-        candidates.find(is_free).ok_or_else(|| Status::resource_exhausted("--load-balancer-pool has no free address"))
+        let mut candidates =
+            held(own).into_iter().chain(self.pool.iter().flat_map(|range| range.0.clone()));
+        candidates
+            .find(is_free)
+            .ok_or_else(|| Status::resource_exhausted("--load-balancer-pool has no free address"))
     }
 }
 
@@ -118,14 +139,22 @@ fn free_nodes<'a>(
     for port in &balancer.ports {
         if let Some(holder) = holder(port, others) {
             let Port { port, protocol, .. } = port;
-            let message = format!("port {port}/{protocol} of the nodes belongs to {holder}: see --load-balancer-pool");
+            let message = format!(
+                "port {port}/{protocol} of the nodes belongs to {holder}: see --load-balancer-pool"
+            );
             return Err(Status::failed_precondition(message));
         }
     }
-    let rivals = pods.iter().filter(|pod| has_host_port(pod, balancer) && !own.iter().any(|it| selects(it, pod)));
+    let rivals = pods
+        .iter()
+        .filter(|pod| has_host_port(pod, balancer) && !own.iter().any(|it| selects(it, pod)));
     let taken: BTreeSet<_> = rivals.map(|pod| pod.spec().node_name()).collect();
-    let free: BTreeSet<_> =
-        balancer.nodes.iter().map(|node| &*node.name).filter(|name| !taken.contains(*name)).collect();
+    let free: BTreeSet<_> = balancer
+        .nodes
+        .iter()
+        .map(|node| &*node.name)
+        .filter(|name| !taken.contains(*name))
+        .collect();
     if free.is_empty() {
         return Err(Status::failed_precondition(
             "on every node, a pod uses one of its ports as a hostPort: see --load-balancer-pool",
@@ -146,17 +175,22 @@ fn published_addresses(balancer: &LoadBalancer, node: &Node) -> Vec<String> {
         ips.retain(|internal| external.iter().all(|ip| ip.is_ipv4() != internal.is_ipv4()));
         ips.extend(external);
     }
-    ips.iter().filter(|ip| has_family(balancer, Family::of(**ip))).map(ToString::to_string).collect()
+    ips.iter()
+        .filter(|ip| has_family(balancer, Family::of(**ip)))
+        .map(ToString::to_string)
+        .collect()
 }
 
 fn is_same_port(port: &Port, number: Option<i64>, protocol: Option<Protocol>) -> bool {
-    number == Some(port.port.into()) && protocol.is_some_and(|protocol| protocol.as_str() == port.protocol)
+    number == Some(port.port.into())
+        && protocol.is_some_and(|protocol| protocol.as_str() == port.protocol)
 }
 
 fn has_host_port(pod: &Pod, balancer: &LoadBalancer) -> bool {
     let containers = pod.spec().init_containers().iter().chain(pod.spec().containers());
-    let is_balanced =
-        |own: &ContainerPort| balancer.ports.iter().any(|port| is_same_port(port, own.host_port(), own.protocol()));
+    let is_balanced = |own: &ContainerPort| {
+        balancer.ports.iter().any(|port| is_same_port(port, own.host_port(), own.protocol()))
+    };
     !matches!(pod.status().phase(), Some(PodPhase::Succeeded | PodPhase::Failed))
         && containers.flat_map(|container| container.ports()).any(is_balanced)
 }

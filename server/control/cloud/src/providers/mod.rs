@@ -32,7 +32,9 @@ impl ProviderChoice {
         virtual_address: Option<Ipv4Addr>,
     ) -> Option<Box<dyn Provider>> {
         match self {
-            Self::Local => Some(Box::new(local::Local { cluster: cluster.clone(), pool, virtual_address })),
+            Self::Local => {
+                Some(Box::new(local::Local { cluster: cluster.clone(), pool, virtual_address }))
+            }
             Self::External => None,
             Self::Grpc(endpoint) => Some(Box::new(grpc::Grpc::new(*endpoint))),
         }
@@ -46,7 +48,9 @@ impl FromStr for ProviderChoice {
         match (text, Endpoint::from_shared(text.to_owned())) {
             ("local", _) => Ok(Self::Local),
             ("external", _) => Ok(Self::External),
-            (_, Ok(at)) if text.starts_with("unix:///") || text.starts_with("http://") => Ok(Self::Grpc(Box::new(at))),
+            (_, Ok(at)) if text.starts_with("unix:///") || text.starts_with("http://") => {
+                Ok(Self::Grpc(Box::new(at)))
+            }
             _ => Err("expected local, external, unix:///PATH or http://HOST:PORT"),
         }
     }

@@ -9,7 +9,11 @@ use crate::{AddressRange, ProviderChoice, Settings};
 async fn start(pool: &[&str]) -> TestCluster {
     let cluster = TestCluster::new().await;
     let pool = pool.iter().map(|range| range.parse().unwrap()).collect();
-    let settings = Settings { provider: ProviderChoice::Local, pool, virtual_address: Some([192, 0, 2, 100].into()) };
+    let settings = Settings {
+        provider: ProviderChoice::Local,
+        pool,
+        virtual_address: Some([192, 0, 2, 100].into()),
+    };
     tokio::spawn(crate::run(cluster.store.clone(), cluster.api.clone(), settings));
     for number in [1, 2] {
         cluster.add_node(number, json!({})).await;
@@ -39,11 +43,17 @@ async fn a_pool_gives_each_address_once() {
     }
     let found = ["asks", "rival", "first", "second", "late"].map(|name| cluster.ips(name).concat());
     assert_eq!(found, ["198.51.100.2", "", "198.51.100.1", "198.51.100.9", ""]);
-    assert_eq!(cluster.warnings("rival"), ["198.51.100.2 is not a free address of --load-balancer-pool"]);
+    assert_eq!(
+        cluster.warnings("rival"),
+        ["198.51.100.2 is not a free address of --load-balancer-pool"]
+    );
     assert_eq!(cluster.warnings("late"), ["--load-balancer-pool has no free address"]);
     let first = cluster.get("services/first");
     assert_eq!(first["status"]["conditions"][0]["status"], "True", "it is announced");
-    assert!(first["metadata"]["finalizers"].is_null(), "nothing outside the cluster has to be deleted");
+    assert!(
+        first["metadata"]["finalizers"].is_null(),
+        "nothing outside the cluster has to be deleted"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -74,13 +84,21 @@ async fn without_a_pool_a_service_has_the_ready_nodes_addresses() {
 #[tokio::test(start_paused = true)]
 async fn a_port_of_the_nodes_has_one_owner() {
     let cluster = start(&[]).await;
-    let container = json!({"name": "c", "image": "i", "ports": [{"containerPort": 80, "hostPort": 80}]});
-    cluster.create("pods/ingress", json!({"spec": {"nodeName": "n2", "containers": [container]}})).await;
+    let container =
+        json!({"name": "c", "image": "i", "ports": [{"containerPort": 80, "hostPort": 80}]});
+    cluster
+        .create("pods/ingress", json!({"spec": {"nodeName": "n2", "containers": [container]}}))
+        .await;
     for (name, port) in [("web", 80), ("rival", 80), ("ssh", 22)] {
         cluster.add_balancer(name, port, json!({})).await;
     }
-    assert_eq!(["web", "rival", "ssh"].map(|name| cluster.ips(name).concat()), ["192.0.2.1", "", ""]);
-    let taken = |port, holder| [format!("port {port}/TCP of the nodes belongs to {holder}: see --load-balancer-pool")];
+    assert_eq!(
+        ["web", "rival", "ssh"].map(|name| cluster.ips(name).concat()),
+        ["192.0.2.1", "", ""]
+    );
+    let taken = |port, holder| {
+        [format!("port {port}/TCP of the nodes belongs to {holder}: see --load-balancer-pool")]
+    };
     assert_eq!(cluster.warnings("rival"), taken(80, "the Service test/web"));
     assert_eq!(cluster.warnings("ssh"), taken(22, "the machines"));
 }
@@ -96,13 +114,20 @@ async fn a_service_with_a_class_is_left_alone() {
 #[tokio::test(start_paused = true)]
 async fn only_a_named_external_address_is_published() {
     let cluster = start(&[]).await;
-    cluster.patch("nodes/n2", json!({"metadata": {"annotations": {"trireme.io/serves-external-ips": "true"}}})).await;
+    cluster
+        .patch(
+            "nodes/n2",
+            json!({"metadata": {"annotations": {"trireme.io/serves-external-ips": "true"}}}),
+        )
+        .await;
     for number in [1, 2] {
         let addresses = json!([
             {"type": "InternalIP", "address": format!("192.0.2.{number}")},
             {"type": "ExternalIP", "address": format!("203.0.113.{number}")},
         ]);
-        cluster.patch(&format!("nodes/n{number}"), json!({"status": {"addresses": addresses}})).await;
+        cluster
+            .patch(&format!("nodes/n{number}"), json!({"status": {"addresses": addresses}}))
+            .await;
     }
     cluster.add_balancer("web", 80, json!({})).await;
     assert_eq!(cluster.ips("web"), ["192.0.2.1", "203.0.113.2"]);
@@ -118,20 +143,35 @@ async fn a_service_that_asks_gets_the_virtual_address() {
         cluster.patch(&format!("services/{name}"), patch).await;
     }
     assert_eq!(cluster.ips("web"), ["192.0.2.100", "192.0.2.1", "192.0.2.2"]);
-    assert_eq!(["pooled", "rival", "api"].map(|name| cluster.ips(name).concat()), ["198.51.100.1", "", ""]);
+    assert_eq!(
+        ["pooled", "rival", "api"].map(|name| cluster.ips(name).concat()),
+        ["198.51.100.1", "", ""]
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn another_controllers_addresses_stay_with_a_warning() {
     let cluster = start(&[]).await;
-    let status = |ingress: api_json::Value| json!({"status": {"loadBalancer": {"ingress": ingress}}});
+    let status =
+        |ingress: api_json::Value| json!({"status": {"loadBalancer": {"ingress": ingress}}});
     for (name, port) in [("granted", 80), ("refused", 22)] {
         cluster.add_balancer(name, port, json!({})).await;
         cluster.patch(&format!("services/{name}"), status(json!([{"ip": "198.51.100.7"}]))).await;
         assert_eq!(cluster.ips(name), ["198.51.100.7"]);
-        assert_eq!(cluster.warnings(name).iter().filter(|it| it.contains("--cloud-provider=external")).count(), 1);
+        assert_eq!(
+            cluster
+                .warnings(name)
+                .iter()
+                .filter(|it| it.contains("--cloud-provider=external"))
+                .count(),
+            1
+        );
     }
 
     cluster.patch("services/granted", status(json!([]))).await;
-    assert_eq!(cluster.ips("granted"), ["192.0.2.1", "192.0.2.2"], "cleared addresses return at once");
+    assert_eq!(
+        cluster.ips("granted"),
+        ["192.0.2.1", "192.0.2.2"],
+        "cleared addresses return at once"
+    );
 }

@@ -46,7 +46,10 @@ struct TestCluster {
 impl TestCluster {
     async fn new() -> Self {
         let store: Arc<dyn Store> = Solo::new();
-        let api = Api::new(store.clone(), Config::new(Arc::new(TestKeyring), Arc::new(NoTokens), String::new()));
+        let api = Api::new(
+            store.clone(),
+            Config::new(Arc::new(TestKeyring), Arc::new(NoTokens), String::new()),
+        );
         let cluster = Self { store, api };
         cluster.create("namespaces/test", json!({})).await;
         // Events about nodes are in this one.
@@ -81,18 +84,28 @@ impl TestCluster {
     }
 
     async fn delete(&self, path: &str) {
-        self.call(path, Verb::Delete { uid: None, at: None, grace_period_s: Some(0), propagation: None }).await;
+        self.call(
+            path,
+            Verb::Delete { uid: None, at: None, grace_period_s: Some(0), propagation: None },
+        )
+        .await;
     }
 
     fn list(&self, plural: &str) -> Vec<Value> {
         let (snapshot, prefix) = (self.store.snapshot(), format!("/registry/core/{plural}/"));
-        snapshot.range(prefix.as_bytes(), None).map(|entry| api_json::from_slice(&entry.value()).unwrap()).collect()
+        snapshot
+            .range(prefix.as_bytes(), None)
+            .map(|entry| api_json::from_slice(&entry.value()).unwrap())
+            .collect()
     }
 
     /// An object; null when it does not exist.
     fn get(&self, path: &str) -> Value {
         let Address { plural, name, .. } = address(path);
-        self.list(plural).into_iter().find(|object| object["metadata"]["name"] == *name).unwrap_or_default()
+        self.list(plural)
+            .into_iter()
+            .find(|object| object["metadata"]["name"] == *name)
+            .unwrap_or_default()
     }
 
     /// Creates the ready node `n<number>`, at 192.0.2.`number`.
@@ -125,14 +138,18 @@ impl TestCluster {
 
     /// The messages of the events about an object.
     fn warnings(&self, name: &str) -> Vec<String> {
-        let events = self.list("events").into_iter().filter(|event| event["involvedObject"]["name"] == name);
+        let events =
+            self.list("events").into_iter().filter(|event| event["involvedObject"]["name"] == name);
         events.map(|event| event["message"].as_str().unwrap().to_owned()).collect()
     }
 }
 
 impl Drop for TestCluster {
     fn drop(&mut self) {
-        assert!(std::thread::panicking() || panic_boundary::on_this_thread() == 0, "a panic was contained");
+        assert!(
+            std::thread::panicking() || panic_boundary::on_this_thread() == 0,
+            "a panic was contained"
+        );
     }
 }
 
@@ -140,5 +157,10 @@ fn address(path: &str) -> Address {
     let (plural, name) = path.split_once('/').unwrap();
     let kind = registry::KINDS.iter().find(|kind| kind.plural == plural).unwrap();
     let namespace = if kind.namespaced() { "test" } else { "" };
-    Address { group: kind.group, plural: kind.plural, namespace: namespace.to_owned(), name: name.to_owned() }
+    Address {
+        group: kind.group,
+        plural: kind.plural,
+        namespace: namespace.to_owned(),
+        name: name.to_owned(),
+    }
 }

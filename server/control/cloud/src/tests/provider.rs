@@ -9,7 +9,9 @@ use tonic::{Result, Status, async_trait};
 use super::TestCluster;
 use crate::cluster::Cluster;
 use crate::provider::instance::State;
-use crate::provider::{Instance, LoadBalancer, LoadBalancerStatus, Node, NodeAddress, Provider, Route};
+use crate::provider::{
+    Instance, LoadBalancer, LoadBalancerStatus, Node, NodeAddress, Provider, Route,
+};
 
 const UNINITIALIZED: &str = "node.cloudprovider.kubernetes.io/uninitialized";
 
@@ -32,7 +34,9 @@ impl Cloud {
     }
 
     fn unless_broken(&self) -> Result<MutexGuard<'_, Resources>> {
-        Some(self.resources()).filter(|resources| !resources.is_broken).ok_or_else(|| Status::unavailable("an outage"))
+        Some(self.resources())
+            .filter(|resources| !resources.is_broken)
+            .ok_or_else(|| Status::unavailable("an outage"))
     }
 
     fn destinations(&self) -> Vec<String> {
@@ -44,9 +48,18 @@ impl Cloud {
 impl Provider for Cloud {
     async fn instance(&self, node: Node) -> Result<Instance> {
         Ok(Instance {
-            state: self.resources().instances.get(&*node.name).copied().unwrap_or(State::Running).into(),
+            state: self
+                .resources()
+                .instances
+                .get(&*node.name)
+                .copied()
+                .unwrap_or(State::Running)
+                .into(),
             provider_id: format!("test://{}", node.name),
-            addresses: vec![NodeAddress { r#type: "ExternalIP".to_owned(), address: "203.0.113.7".to_owned() }],
+            addresses: vec![NodeAddress {
+                r#type: "ExternalIP".to_owned(),
+                address: "203.0.113.7".to_owned(),
+            }],
             zone: "rack-1".to_owned(),
             ..Instance::default()
         })
@@ -54,7 +67,10 @@ impl Provider for Cloud {
 
     async fn ensure_load_balancer(&self, balancer: LoadBalancer) -> Result<LoadBalancerStatus> {
         self.resources().balancers.insert(balancer.name.clone(), balancer);
-        Ok(LoadBalancerStatus { ips: vec!["203.0.113.1".to_owned()], ..LoadBalancerStatus::default() })
+        Ok(LoadBalancerStatus {
+            ips: vec!["203.0.113.1".to_owned()],
+            ..LoadBalancerStatus::default()
+        })
     }
 
     async fn delete_load_balancer(&self, balancer: LoadBalancer) -> Result<()> {
@@ -79,7 +95,8 @@ impl Provider for Cloud {
 
 async fn start() -> (TestCluster, Cloud) {
     let (cluster, cloud) = (TestCluster::new().await, Cloud::default());
-    let (seen, provider) = (Cluster { store: cluster.store.clone(), api: cluster.api.clone() }, cloud.clone());
+    let (seen, provider) =
+        (Cluster { store: cluster.store.clone(), api: cluster.api.clone() }, cloud.clone());
     tokio::spawn(async move { Box::pin(crate::controllers::run(&seen, &provider)).await });
     (cluster, cloud)
 }
@@ -107,7 +124,10 @@ async fn a_new_node_is_completed_from_its_instance() {
     let node = cluster.get("nodes/n1");
     assert_eq!(node["spec"]["providerID"], "test://n1");
     assert_eq!(node["metadata"]["labels"], json!({"topology.kubernetes.io/zone": "rack-1"}));
-    assert_eq!(node["status"]["addresses"], json!([{"type": "ExternalIP", "address": "203.0.113.7"}]));
+    assert_eq!(
+        node["status"]["addresses"],
+        json!([{"type": "ExternalIP", "address": "203.0.113.7"}])
+    );
     assert!(!has_taint(&node, UNINITIALIZED));
     assert_eq!(network_condition(&node), ["False", "RouteCreated"]);
     assert!(cluster.get("nodes/n2")["spec"]["providerID"].is_null(), "it is not the cloud's");
@@ -153,8 +173,12 @@ async fn a_service_is_kept_until_its_load_balancer_is_deleted() {
     for name in ["web", "stuck"] {
         cluster.add_balancer(name, 80, json!({"loadBalancerSourceRanges": ["192.0.2.0/24"]})).await;
     }
-    let (service, balancer) = (cluster.get("services/web"), cloud.resources().balancers["web"].clone());
-    assert_eq!(service["status"]["loadBalancer"]["ingress"], json!([{"ip": "203.0.113.1", "ipMode": "Proxy"}]));
+    let (service, balancer) =
+        (cluster.get("services/web"), cloud.resources().balancers["web"].clone());
+    assert_eq!(
+        service["status"]["loadBalancer"]["ingress"],
+        json!([{"ip": "203.0.113.1", "ipMode": "Proxy"}])
+    );
     assert_eq!(service["spec"]["ports"][0]["nodePort"], balancer.ports[0].node_port);
     assert_eq!((&*balancer.nodes[0].name, &*balancer.source_ranges[0]), ("n1", "192.0.2.0/24"));
     cluster.delete("services/web").await;

@@ -15,7 +15,8 @@ use crate::objects::Meta;
 use crate::{Intent, Key, Now, Plan, View};
 
 /// These groups store nothing, so an adapter that is down must not hold up deletions.
-const METRICS_GROUPS: [&str; 3] = ["metrics.k8s.io", "custom.metrics.k8s.io", "external.metrics.k8s.io"];
+const METRICS_GROUPS: [&str; 3] =
+    ["metrics.k8s.io", "custom.metrics.k8s.io", "external.metrics.k8s.io"];
 
 /// The aggregated APIs that may store objects. One whose Service does not exist counts as uninstalled.
 pub(super) fn apis(view: &View) -> impl Iterator<Item = &APIServiceSpec> {
@@ -23,7 +24,9 @@ pub(super) fn apis(view: &View) -> impl Iterator<Item = &APIServiceSpec> {
         let Some(service) = spec.service().present() else { return false };
         view.body::<Service>(&Key::new(service.namespace(), service.name())).is_some()
             && !METRICS_GROUPS.contains(&spec.group())
-            && !KINDS.iter().any(|kind| kind.group == spec.group() && kind.version == spec.version())
+            && !KINDS
+                .iter()
+                .any(|kind| kind.group == spec.group() && kind.version == spec.version())
     })
 }
 
@@ -64,8 +67,11 @@ impl RemoteObject {
 
     /// Deletes it, if it is still as it was listed.
     pub(super) fn delete(&self, propagation: &str) -> Intent {
-        let mut options =
-            typed!(DeleteOptions { api_version: "v1", kind: "DeleteOptions", propagation_policy: propagation });
+        let mut options = typed!(DeleteOptions {
+            api_version: "v1",
+            kind: "DeleteOptions",
+            propagation_policy: propagation
+        });
         if !self.meta.uid.is_empty() {
             options.preconditions_mut().set_uid(&self.meta.uid);
         }
@@ -98,9 +104,17 @@ pub(super) struct Listing {
 
 impl Listing {
     /// The lists that the last plan asked for. Otherwise it asks for them in this plan, and returns `None`.
-    pub(super) fn fetch(apis: &[&APIServiceSpec], namespace: &str, now: &Now, plan: &mut Plan) -> Option<Self> {
+    pub(super) fn fetch(
+        apis: &[&APIServiceSpec],
+        namespace: &str,
+        now: &Now,
+        plan: &mut Plan,
+    ) -> Option<Self> {
         if !apis.iter().all(|api| now.answers.contains_key(&path_of(api))) {
-            let list = |api| Intent::ListAggregated { path: path_of(api), namespace: namespace.to_owned() };
+            let list = |api| Intent::ListAggregated {
+                path: path_of(api),
+                namespace: namespace.to_owned(),
+            };
             plan.intents.extend(apis.iter().copied().map(list));
             return None;
         }
@@ -118,7 +132,9 @@ impl Listing {
 
     fn add(&mut self, api: &APIServiceSpec, answer: &Value) -> Option<()> {
         let group = api.group();
-        for ResourceJson { plural, objects, error } in Vec::<ResourceJson>::deserialize(answer).ok()? {
+        for ResourceJson { plural, objects, error } in
+            Vec::<ResourceJson>::deserialize(answer).ok()?
+        {
             if let Some(error) = error {
                 self.failures.push(format!("{group}/{}: {plural}: {error}", api.version()));
                 continue;

@@ -21,7 +21,9 @@ use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 type Budget<'a> = Workload<'a, PodDisruptionBudget>;
 
 pub(super) static CONTROLLER: Controller =
-    Controller::new("disruption-controller", wakes, reconcile).of(&POD_DISRUPTION_BUDGET).keeping_timers();
+    Controller::new("disruption-controller", wakes, reconcile)
+        .of(&POD_DISRUPTION_BUDGET)
+        .keeping_timers();
 
 /// A pod whose eviction was allowed, and that is not being deleted so much later, stays (`DeletionTimeout`).
 const DELETION_LIMIT_US: i64 = 120_000_000;
@@ -39,7 +41,9 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     }
     let namespace = &change.key.namespace;
     let is_pod = change.is(&POD);
-    if !(is_pod || may_resize_workload(view, change)) || view.list(&POD_DISRUPTION_BUDGET, namespace).next().is_none() {
+    if !(is_pod || may_resize_workload(view, change))
+        || view.list(&POD_DISRUPTION_BUDGET, namespace).next().is_none()
+    {
         return Vec::new();
     }
     let pods: Vec<&Meta> = match &change.old {
@@ -48,7 +52,10 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     };
     let pods = pods.into_iter().filter(|pod| pod.namespace == *namespace);
     let by_labels: BTreeMap<_, _> = pods.map(|pod| (&pod.labels, pod)).collect();
-    let keys: Vec<Key> = by_labels.into_values().flat_map(|pod| view.selecting(&POD_DISRUPTION_BUDGET, pod)).collect();
+    let keys: Vec<Key> = by_labels
+        .into_values()
+        .flat_map(|pod| view.selecting(&POD_DISRUPTION_BUDGET, pod))
+        .collect();
     if !keys.is_empty() && change.leaves_pod_equal() { Vec::new() } else { keys }
 }
 
@@ -98,8 +105,18 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     }
     plan.observation = Some(observation);
     let old = budget.status().json();
-    if status.json().as_object().into_iter().flatten().any(|(field, value)| !is_unchanged(&old[field], value)) {
-        plan.push(Intent::write_status::<PodDisruptionBudget>(budget.meta, Some(budget.meta.revision), status));
+    if status
+        .json()
+        .as_object()
+        .into_iter()
+        .flatten()
+        .any(|(field, value)| !is_unchanged(&old[field], value))
+    {
+        plan.push(Intent::write_status::<PodDisruptionBudget>(
+            budget.meta,
+            Some(budget.meta.revision),
+            status,
+        ));
     }
     plan
 }
@@ -115,7 +132,12 @@ fn is_unchanged(old: &Value, new: &Value) -> bool {
 
 /// How many pods a budget speaks of: those that are there, or, for a share or a number that may be missing, as many as their
 /// workloads are to have.
-fn expected(view: &View, budget: &Budget<'_>, pods: &[&Pod], events: &mut Vec<Intent>) -> Result<Expected, String> {
+fn expected(
+    view: &View,
+    budget: &Budget<'_>,
+    pods: &[&Pod],
+    events: &mut Vec<Intent>,
+) -> Result<Expected, String> {
     let spec = budget.spec();
     if !spec.max_unavailable().is_present() {
         if let Some(healthy) = spec.min_available().as_int() {
@@ -133,8 +155,8 @@ fn expected(view: &View, budget: &Budget<'_>, pods: &[&Pod], events: &mut Vec<In
             Some(owner) if scales.contains_key(&owner.uid) => {}
             Some(owner) => {
                 let scale = scale(view, &budget.meta.namespace, owner)?;
-                let (uid, replicas) =
-                    scale.ok_or_else(|| format!("found no controllers for pod {:?}", pod.meta.name))?;
+                let (uid, replicas) = scale
+                    .ok_or_else(|| format!("found no controllers for pod {:?}", pod.meta.name))?;
                 scales.insert(owner.uid.clone(), (uid, replicas));
             }
         }
@@ -159,7 +181,10 @@ fn expected(view: &View, budget: &Budget<'_>, pods: &[&Pod], events: &mut Vec<In
 /// The workload behind an owner of pods, and how many it is to have; `None` when it is gone.
 fn scale(view: &View, namespace: &str, owner: &Owner) -> Result<Option<(String, i64)>, String> {
     let key = Key::new(namespace, &owner.name);
-    if let Some(set) = view.replica_sets.get(&key).filter(|set| owner.kind == "ReplicaSet" && set.meta.uid == owner.uid)
+    if let Some(set) = view
+        .replica_sets
+        .get(&key)
+        .filter(|set| owner.kind == "ReplicaSet" && set.meta.uid == owner.uid)
     {
         let above = set.meta.controller().filter(|above| above.kind == "Deployment");
         let deployment = above.and_then(|above| {
@@ -167,11 +192,15 @@ fn scale(view: &View, namespace: &str, owner: &Owner) -> Result<Option<(String, 
                 .get(&Key::new(namespace, &above.name))
                 .filter(|deployment| deployment.meta.uid == above.uid)
         });
-        let (meta, replicas) = deployment.map_or((&set.meta, set.replicas), |above| (&above.meta, above.replicas));
+        let (meta, replicas) =
+            deployment.map_or((&set.meta, set.replicas), |above| (&above.meta, above.replicas));
         return Ok(Some((meta.uid.clone(), replicas)));
     }
     let Some(kind) = view.kind_of(owner) else {
-        return Err(format!("no matches for kind {:?} in version {:?}", owner.kind, owner.api_version));
+        return Err(format!(
+            "no matches for kind {:?} in version {:?}",
+            owner.kind, owner.api_version
+        ));
     };
     let scale = Scale::read(view, kind, &key)?;
     Ok(scale.filter(|scale| scale.uid == owner.uid).map(|scale| (scale.uid, scale.desired)))
@@ -201,7 +230,9 @@ fn compute_status(
         let left_us = since.map(|since| {
             let eviction = (pod.meta.name.clone(), since);
             let known = now.recall::<Evictions>().and_then(|known| known.get(&eviction));
-            *observed.entry(eviction).or_insert(*known.unwrap_or(&now.steady_us)) + DELETION_LIMIT_US - now.steady_us
+            *observed.entry(eviction).or_insert(*known.unwrap_or(&now.steady_us))
+                + DELETION_LIMIT_US
+                - now.steady_us
         });
         match left_us {
             Some(left_us @ 0..) => {
@@ -230,13 +261,21 @@ fn compute_status(
 }
 
 fn not_deleted(budget: &Budget<'_>, pod: &Pod) -> Intent {
-    let message =
-        format!("Pod was expected by PDB {}/{} to be deleted but it wasn't", budget.meta.namespace, budget.meta.name);
+    let message = format!(
+        "Pod was expected by PDB {}/{} to be deleted but it wasn't",
+        budget.meta.namespace, budget.meta.name
+    );
     Intent::warning(&POD, &pod.meta, "NotDeleted", message)
 }
 
 /// The conditions of a budget, with DisruptionAllowed set.
-fn conditions(budget: &Budget<'_>, is_allowed: bool, reason: &str, message: &str, now_us: i64) -> ListOf<Condition> {
+fn conditions(
+    budget: &Budget<'_>,
+    is_allowed: bool,
+    reason: &str,
+    message: &str,
+    now_us: i64,
+) -> ListOf<Condition> {
     let condition = typed!(Condition {
         type: "DisruptionAllowed",
         status: ConditionStatus::from(is_allowed),

@@ -88,8 +88,15 @@ pub(super) fn managed_by(kind: &Kind, meta: &Meta) -> OwnerReference {
 }
 
 /// The metadata, without a name, of an object that is made from a template for an owner that manages it.
-pub(super) fn metadata_from_template(template: &ObjectMeta, kind: &Kind, owner: &Meta) -> ObjectMeta {
-    let mut metadata = typed!(ObjectMeta { namespace: owner.namespace, owner_references: [managed_by(kind, owner)] });
+pub(super) fn metadata_from_template(
+    template: &ObjectMeta,
+    kind: &Kind,
+    owner: &Meta,
+) -> ObjectMeta {
+    let mut metadata = typed!(ObjectMeta {
+        namespace: owner.namespace,
+        owner_references: [managed_by(kind, owner)]
+    });
     metadata.copy_from(template, ObjectMeta::LABELS);
     metadata.copy_from(template, ObjectMeta::ANNOTATIONS);
     metadata.copy_from(template, ObjectMeta::FINALIZERS);
@@ -97,7 +104,11 @@ pub(super) fn metadata_from_template(template: &ObjectMeta, kind: &Kind, owner: 
 }
 
 /// A pod without a name, made from a template for an owner that manages it.
-pub(super) fn pod_from_template(template: &PodTemplateSpec, kind: &Kind, owner: &Meta) -> core::Pod {
+pub(super) fn pod_from_template(
+    template: &PodTemplateSpec,
+    kind: &Kind,
+    owner: &Meta,
+) -> core::Pod {
     let mut metadata = metadata_from_template(template.metadata(), kind, owner);
     let separator = if owner.name.len() < NAME_MAX { "-" } else { "" };
     metadata.set_generate_name(format!("{}{separator}", owner.name));
@@ -107,7 +118,10 @@ pub(super) fn pod_from_template(template: &PodTemplateSpec, kind: &Kind, owner: 
 /// Reports a refused creation as the event FailedCreate. It goes first in the plan, where it depends on no request.
 pub(super) fn report_refusal(kind: &'static Kind, meta: &Meta, now: &Now, plan: &mut Plan) {
     if let Some(why) = now.refused("create") {
-        plan.intents.insert(0, Intent::warning(kind, meta, "FailedCreate", format!("Error creating: {why}")));
+        plan.intents.insert(
+            0,
+            Intent::warning(kind, meta, "FailedCreate", format!("Error creating: {why}")),
+        );
     }
 }
 
@@ -126,7 +140,9 @@ pub(super) fn wakes<K: Selecting>(view: &View, change: &Change) -> Vec<Key> {
     for meta in change.both() {
         match meta.controller() {
             Some(_) if is_revision && change.old.is_none() => {}
-            Some(owner) if owner.kind == kind.kind => keys.push(Key::new(&meta.namespace, &owner.name)),
+            Some(owner) if owner.kind == kind.kind => {
+                keys.push(Key::new(&meta.namespace, &owner.name))
+            }
             Some(_) => {}
             // It may be taken in.
             None => keys.extend(view.selecting(kind, meta)),
@@ -138,7 +154,12 @@ pub(super) fn wakes<K: Selecting>(view: &View, change: &Change) -> Vec<Key> {
 
 /// Plans what makes the workload manage exactly the pods and revisions that it should. One that is being deleted takes in nothing,
 /// and leaves the rest to the garbage collector.
-pub(super) fn claim<K>(view: &View, workload: &Workload<'_, K>, is_member: impl Fn(&Pod) -> bool, plan: &mut Plan) {
+pub(super) fn claim<K>(
+    view: &View,
+    workload: &Workload<'_, K>,
+    is_member: impl Fn(&Pod) -> bool,
+    plan: &mut Plan,
+) {
     if workload.meta.deleting {
         return;
     }
@@ -159,7 +180,9 @@ pub(super) fn claim<K>(view: &View, workload: &Workload<'_, K>, is_member: impl 
             Some(owner) if owner.uid == *uid && !workload.selects(meta) => {
                 plan.push(release(&CONTROLLER_REVISION, meta, uid));
             }
-            None if workload.selects(meta) => plan.push(adopt(&CONTROLLER_REVISION, meta, workload)),
+            None if workload.selects(meta) => {
+                plan.push(adopt(&CONTROLLER_REVISION, meta, workload))
+            }
             _ => {}
         }
     }
@@ -171,7 +194,9 @@ fn revisions<'a>(view: &'a View, owner: &'a Meta) -> impl Iterator<Item = &'a Ar
     let dependents = view
         .dependents(&owner.uid)
         .filter(|(id, key)| id.kind().is(&CONTROLLER_REVISION) && key.namespace == owner.namespace);
-    let own = dependents.filter_map(move |(_, key)| meta(key)).filter(|meta| meta.is_controlled_by(&owner.uid));
+    let own = dependents
+        .filter_map(move |(_, key)| meta(key))
+        .filter(|meta| meta.is_controlled_by(&owner.uid));
     own.chain(view.keys(Index::OrphanRevisions(owner.namespace.clone())).filter_map(meta))
 }
 
@@ -187,5 +212,9 @@ fn release(kind: &'static Kind, meta: &Meta, uid: &str) -> Intent {
 
 /// Gives an object these owners, if it is still as it was seen.
 pub(super) fn own(kind: &'static Kind, meta: &Meta, owners: Vec<OwnerReference>) -> Intent {
-    Intent::merge_metadata(kind, meta, typed!(ObjectMeta { uid: meta.uid, owner_references: owners }))
+    Intent::merge_metadata(
+        kind,
+        meta,
+        typed!(ObjectMeta { uid: meta.uid, owner_references: owners }),
+    )
 }

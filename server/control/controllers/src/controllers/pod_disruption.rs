@@ -17,7 +17,12 @@ const TYPE: &str = "DisruptionTarget";
 const STALE_AFTER_US: i64 = 120_000_000;
 
 /// The status patch that sets one condition of a pod.
-pub(super) fn status_with(view: &View, pod: &Pod, mut condition: PodCondition, now: &Now) -> PodStatus {
+pub(super) fn status_with(
+    view: &View,
+    pod: &Pod,
+    mut condition: PodCondition,
+    now: &Now,
+) -> PodStatus {
     condition.set_observed_generation(pod.meta.generation);
     let stored = view.read::<core::Pod>(&pod.meta.key()).unwrap_or_default();
     let mut status = typed!(PodStatus { conditions: stored.status().conditions() });
@@ -39,7 +44,10 @@ pub(super) fn target(reason: &str, message: &str) -> PodCondition {
 pub(super) fn evict(view: &View, pod: &Pod, condition: PodCondition, now: &Now) -> Intent {
     let deletion = Deletion { uid: Some(pod.meta.uid.clone()), ..Deletion::default() };
     let target = Target::of(&POD, &pod.meta.namespace, &pod.meta.name);
-    Intent::InOrder(vec![set_condition(view, pod, condition, now), Intent::Delete { target, deletion }])
+    Intent::InOrder(vec![
+        set_condition(view, pod, condition, now),
+        Intent::Delete { target, deletion },
+    ])
 }
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
@@ -47,7 +55,8 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
 }
 
 fn withdraw(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(pod) = view.pods.get(key).filter(|pod| pod.is_disruption_target && pod.active()) else {
+    let Some(pod) = view.pods.get(key).filter(|pod| pod.is_disruption_target && pod.active())
+    else {
         return Plan::default();
     };
     let observation = now.observe(pod.meta.uid.clone());
@@ -62,7 +71,12 @@ fn withdraw(view: &View, key: &Key, now: &Now) -> Plan {
             .is_some_and(|condition| condition.reason() == "TerminationByKubelet")
     };
     if again_at_us.is_none() && !view.read(key).is_some_and(is_by_kubelet) {
-        plan.push(set_condition(view, pod, typed!(PodCondition { type: TYPE, status: ConditionStatus::False }), now));
+        plan.push(set_condition(
+            view,
+            pod,
+            typed!(PodCondition { type: TYPE, status: ConditionStatus::False }),
+            now,
+        ));
     }
     plan
 }

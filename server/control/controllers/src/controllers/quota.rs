@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api_admission::quota::{PENDING_CHARGES, Resources, Usage, abandoned_at_us, counts, depends_on_content};
+use api_admission::quota::{
+    PENDING_CHARGES, Resources, Usage, abandoned_at_us, counts, depends_on_content,
+};
 use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
@@ -19,8 +21,10 @@ use raft_state::{Entry, Revision};
 use crate::intent::difference;
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, Target, View};
 
-pub(super) static CONTROLLER: Controller =
-    Controller { delay_us, ..Controller::new("resourcequota-controller", wakes, reconcile).of(&RESOURCE_QUOTA) };
+pub(super) static CONTROLLER: Controller = Controller {
+    delay_us,
+    ..Controller::new("resourcequota-controller", wakes, reconcile).of(&RESOURCE_QUOTA)
+};
 
 /// The pause after a count, for each object in it: a namespace of 10,000 pods is counted twice a second at most.
 const PAUSE_PER_OBJECT_US: i64 = 50;
@@ -49,7 +53,12 @@ fn delay_us(change: &Change) -> Option<i64> {
         ([Some(before), Some(after)], _) => is_charged(before, after),
         // A pod that has been resized may use less with each new status.
         (_, [Some(_), Some(pod)]) => pod.active() && pod.meta.generation <= 1,
-        _ => change.old.is_none() && change.new.is_some() && change.kind.namespaced() && !change.is(&RESOURCE_QUOTA),
+        _ => {
+            change.old.is_none()
+                && change.new.is_some()
+                && change.kind.namespaced()
+                && !change.is(&RESOURCE_QUOTA)
+        }
     };
     frees_nothing.then_some(CHECK_DELAY_US)
 }
@@ -72,8 +81,14 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         return Plan::of(Some(intent));
     }
     let last = now.recall::<Count>().filter(|last| last.quota.spec() == quota.spec());
-    if let Some(pause_us) = last.map(|last| last.pause_until_us - now.steady_us).filter(|left| *left > 0) {
-        return Plan { again_at_us: Some(now.wall_us + pause_us), memory: now.memory.clone(), ..Plan::default() };
+    if let Some(pause_us) =
+        last.map(|last| last.pause_until_us - now.steady_us).filter(|left| *left > 0)
+    {
+        return Plan {
+            again_at_us: Some(now.wall_us + pause_us),
+            memory: now.memory.clone(),
+            ..Plan::default()
+        };
     }
     let count = Count::of(view, quota, last, now);
     let mut plan = Plan { again_at_us: count.changes_at_us, ..Plan::of(count.status_update(key)) };
@@ -85,7 +100,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 /// for as long as a count takes.
 fn new_limits(key: &Key, quota: &ResourceQuota) -> Option<Intent> {
     let [wanted, in_force] = [quota.spec().hard(), quota.status().hard()].map(Resources::from);
-    let has_same_resources = wanted.iter().map(|(name, _)| name).eq(in_force.iter().map(|(name, _)| name));
+    let has_same_resources =
+        wanted.iter().map(|(name, _)| name).eq(in_force.iter().map(|(name, _)| name));
     (has_same_resources && wanted != in_force).then(|| {
         let (uid, hard) = (quota.metadata().uid(), wanted.to_list());
         Intent::PatchStatus {
@@ -105,14 +121,18 @@ struct Pending {
 /// Counts nothing while charged objects are on their way.
 fn await_charges(key: &Key, quota: &ResourceQuota, now: &Now) -> Plan {
     let at: Option<Revision> = quota.metadata().resource_version().parse().ok();
-    let since_us = now.recall::<Pending>().filter(|last| last.at == at).map_or(now.steady_us, |last| last.since_us);
+    let since_us = now
+        .recall::<Pending>()
+        .filter(|last| last.at == at)
+        .map_or(now.steady_us, |last| last.since_us);
     let mut plan = Plan::default();
     match since_us + PENDING_LIMIT_US - now.steady_us {
         left_us @ 1.. => plan.again_at_us = Some(now.wall_us + left_us),
         _ => plan.push(Intent::Patch {
             target: Target::of(&RESOURCE_QUOTA, &key.namespace, &key.name),
             at,
-            patch: typed!(ResourceQuota { metadata: { annotations: { PENDING_CHARGES => null } } }).into_json(),
+            patch: typed!(ResourceQuota { metadata: { annotations: { PENDING_CHARGES => null } } })
+                .into_json(),
         }),
     }
     plan.remember(Pending { at, since_us });
@@ -135,14 +155,16 @@ struct Count {
 
 impl Count {
     fn of(view: &View, quota: ResourceQuota, last: Option<&Self>, now: &Now) -> Self {
-        let (namespace, hard) = (quota.metadata().namespace().to_owned(), Resources::from(quota.spec().hard()));
+        let (namespace, hard) =
+            (quota.metadata().namespace().to_owned(), Resources::from(quota.spec().hard()));
         let mut count = Self { quota, hard, pause_until_us: now.steady_us, ..Self::default() };
         for kind in view.kinds() {
             let counted = count.hard.iter().filter(|(name, _)| counts(kind, name));
             let nothing: Resources = counted.map(|(name, _)| (name, Quantity::default())).collect();
             if !nothing.is_empty() {
                 count.used.add(&nothing);
-                view.entries(kind, &namespace).for_each(|(_, entry)| count.add(kind, &entry, last, now));
+                view.entries(kind, &namespace)
+                    .for_each(|(_, entry)| count.add(kind, &entry, last, now));
             }
         }
         count
@@ -151,24 +173,33 @@ impl Count {
     fn add(&mut self, kind: &'static Kind, entry: &Entry, last: Option<&Self>, now: &Now) {
         self.pause_until_us += PAUSE_PER_OBJECT_US;
         if !depends_on_content(kind) {
-            return self.used.add(&Usage::of(kind, &Value::Null, now.wall_us).under(&self.quota, &self.hard));
+            return self
+                .used
+                .add(&Usage::of(kind, &Value::Null, now.wall_us).under(&self.quota, &self.hard));
         }
         let mut ends_at_us = None;
-        let own = last.and_then(|last| last.known.get(&entry.mod_revision).cloned()).unwrap_or_else(|| {
-            let object: Value = api_json::from_slice(&entry.value_without_managed_fields()).unwrap_or_default();
-            ends_at_us = abandoned_at_us(&object).filter(|at| *at > now.wall_us);
-            Arc::new(Usage::of(kind, &object, now.wall_us).under(&self.quota, &self.hard))
-        });
+        let own = last
+            .and_then(|last| last.known.get(&entry.mod_revision).cloned())
+            .unwrap_or_else(|| {
+                let object: Value =
+                    api_json::from_slice(&entry.value_without_managed_fields()).unwrap_or_default();
+                ends_at_us = abandoned_at_us(&object).filter(|at| *at > now.wall_us);
+                Arc::new(Usage::of(kind, &object, now.wall_us).under(&self.quota, &self.hard))
+            });
         self.used.add(&own);
         match ends_at_us {
-            Some(at) => self.changes_at_us = Some(self.changes_at_us.map_or(at, |other| other.min(at))),
+            Some(at) => {
+                self.changes_at_us = Some(self.changes_at_us.map_or(at, |other| other.min(at)))
+            }
             None => drop(self.known.insert(entry.mod_revision, own)),
         }
     }
 
     fn status_update(&self, key: &Key) -> Option<Intent> {
         let status = self.quota.status();
-        if Resources::from(status.hard()) == self.hard && Resources::from(status.used()) == self.used {
+        if Resources::from(status.hard()) == self.hard
+            && Resources::from(status.used()) == self.used
+        {
             return None;
         }
         let [hard, used] = [&self.hard, &self.used].map(Resources::to_list);

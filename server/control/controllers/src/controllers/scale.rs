@@ -21,14 +21,25 @@ pub(super) struct Scale {
 
 /// `deployments.apps`, as messages and the custom metrics API name a resource.
 pub(super) fn resource_name(kind: &Kind) -> String {
-    if kind.group.is_empty() { kind.plural.to_owned() } else { format!("{}.{}", kind.plural, kind.group) }
+    if kind.group.is_empty() {
+        kind.plural.to_owned()
+    } else {
+        format!("{}.{}", kind.plural, kind.group)
+    }
 }
 
 impl Scale {
     /// The scale of an object; `None` when it does not exist, an error when its kind has none.
-    pub(super) fn read(view: &View, kind: &'static Kind, key: &Key) -> Result<Option<Self>, String> {
+    pub(super) fn read(
+        view: &View,
+        kind: &'static Kind,
+        key: &Key,
+    ) -> Result<Option<Self>, String> {
         if !kind.has_subresource("scale") {
-            return Err(format!("{} does not implement the scale subresource", resource_name(kind)));
+            return Err(format!(
+                "{} does not implement the scale subresource",
+                resource_name(kind)
+            ));
         }
         let Some(object) = view.read_object(kind, key) else { return Ok(None) };
         let scale = custom_scale(view, kind, &object)
@@ -48,7 +59,12 @@ impl Scale {
 /// The Scale of a custom object, from the fields that its definition names.
 fn custom_scale(view: &View, kind: &Kind, object: &Value) -> Option<autoscaling_v1::Scale> {
     let versions = &view.definitions.get(&resource_name(kind))?.spec.versions;
-    let paths = versions.iter().find(|version| version.name == kind.version)?.subresources.scale.as_ref()?;
+    let paths = versions
+        .iter()
+        .find(|version| version.name == kind.version)?
+        .subresources
+        .scale
+        .as_ref()?;
     let at = |path: &str| path.split('.').skip(1).fold(object, |value, field| &value[field]);
     Some(typed!(autoscaling_v1::Scale {
         spec: { replicas: at(&paths.spec_replicas_path).as_i64() },

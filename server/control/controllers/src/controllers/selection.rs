@@ -3,8 +3,8 @@
 use std::ptr;
 
 use super::{
-    ALL, apps, auth, autoscaling, batch, certificates, crd, devices, disruption, endpoints, garbage, namespaces,
-    network, nodes, pod_disruption, pod_group, quota, storage, unreadable,
+    ALL, apps, auth, autoscaling, batch, certificates, crd, devices, disruption, endpoints,
+    garbage, namespaces, network, nodes, pod_disruption, pod_group, quota, storage, unreadable,
 };
 use crate::Controller;
 
@@ -102,9 +102,17 @@ impl std::str::FromStr for Choice {
 
     fn from_str(item: &str) -> Result<Self, String> {
         let find = |given: &str| {
-            let row = NAMES.iter().find(|(name, alias, _)| *name == given || *alias == Some(given)).map(|row| row.0);
-            let own = || ALL.iter().filter_map(|controller| flag_name(controller)).find(|name| *name == given);
-            row.or_else(own).ok_or_else(|| format!("{given:?} is not in the list of known controllers"))
+            let row = NAMES
+                .iter()
+                .find(|(name, alias, _)| *name == given || *alias == Some(given))
+                .map(|row| row.0);
+            let own = || {
+                ALL.iter()
+                    .filter_map(|controller| flag_name(controller))
+                    .find(|name| *name == given)
+            };
+            row.or_else(own)
+                .ok_or_else(|| format!("{given:?} is not in the list of known controllers"))
         };
         match (item, item.strip_prefix('-')) {
             ("", _) => Ok(Self::Nothing),
@@ -145,9 +153,17 @@ impl Selection {
 
     /// The controllers that run, in the order of [`ALL`].
     pub fn controllers(&self) -> Vec<&'static Controller> {
-        let chosen = |controller: &'static Controller| match ptr::eq(controller, &endpoints::service::CONTROLLER) {
-            true => endpoints::service::writer_of(self.includes(ENDPOINT_SLICES), self.includes(ENDPOINTS)),
-            false => flag_name(controller).is_none_or(|name| self.includes(name)).then_some(controller),
+        let chosen = |controller: &'static Controller| match ptr::eq(
+            controller,
+            &endpoints::service::CONTROLLER,
+        ) {
+            true => endpoints::service::writer_of(
+                self.includes(ENDPOINT_SLICES),
+                self.includes(ENDPOINTS),
+            ),
+            false => {
+                flag_name(controller).is_none_or(|name| self.includes(name)).then_some(controller)
+            }
         };
         ALL.iter().copied().filter_map(chosen).collect()
     }

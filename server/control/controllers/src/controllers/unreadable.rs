@@ -6,12 +6,15 @@ use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 pub(super) static CONTROLLER: Controller = Controller::new("controller-cache", wakes, reconcile);
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
-    Vec::from_iter(view.decoding_panic(change.kind, &change.key).map(|_| encode(change.kind, &change.key)))
+    Vec::from_iter(
+        view.decoding_panic(change.kind, &change.key).map(|_| encode(change.kind, &change.key)),
+    )
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let warning = decode(view, key).and_then(|(kind, key)| {
-        let message = format!("Controllers cannot read the object: {}", view.decoding_panic(kind, &key)?);
+        let message =
+            format!("Controllers cannot read the object: {}", view.decoding_panic(kind, &key)?);
         Intent::panic_warning(kind, view.meta(kind, &key)?, message)
     });
     Plan::report_once(now, warning)

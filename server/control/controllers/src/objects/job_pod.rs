@@ -139,8 +139,10 @@ impl JobPod {
             let number = text.as_ref().and_then(|text| text.parse::<i32>().ok());
             number.filter(|number| *number >= 0).map(i64::from)
         };
-        let containers = || pod.status.container_statuses.iter().chain(&pod.status.init_container_statuses);
-        let exit_codes = containers().filter_map(|one| Some((&one.name, one.state.terminated.as_ref()?.exit_code)));
+        let containers =
+            || pod.status.container_statuses.iter().chain(&pod.status.init_container_statuses);
+        let exit_codes = containers()
+            .filter_map(|one| Some((&one.name, one.state.terminated.as_ref()?.exit_code)));
         let conditions = pod.status.conditions.iter();
         Some(Self {
             index: number(&annotations.index),
@@ -148,7 +150,10 @@ impl JobPod {
             ignored_failures: number(&annotations.ignored_failures).unwrap_or(0),
             restarts: containers().map(|one| one.restart_count).sum(),
             ended_us: ended_us(&pod),
-            exit_codes: exit_codes.filter(|(_, code)| *code != 0).map(|(name, code)| ((**name).into(), code)).collect(),
+            exit_codes: exit_codes
+                .filter(|(_, code)| *code != 0)
+                .map(|(name, code)| ((**name).into(), code))
+                .collect(),
             conditions: conditions.map(|one| ((*one.kind).into(), (*one.status).into())).collect(),
         })
     }
@@ -158,13 +163,18 @@ impl JobPod {
 fn ended_us(pod: &JobPodJson<'_>) -> i64 {
     // Sidecars terminate last.
     let is_sidecar = |status: &&Container<'_>| {
-        pod.spec.init_containers.iter().any(|one| one.name == status.name && one.restart_policy == "Always")
+        pod.spec
+            .init_containers
+            .iter()
+            .any(|one| one.name == status.name && one.restart_policy == "Always")
     };
     let sidecars = pod.status.init_container_statuses.iter().filter(is_sidecar);
     let ends = pod.status.container_statuses.iter().chain(sidecars);
-    let ends: Option<Vec<i64>> = ends.map(|one| at(one.state.terminated.as_ref()?.finished_at.as_deref())).collect();
+    let ends: Option<Vec<i64>> =
+        ends.map(|one| at(one.state.terminated.as_ref()?.finished_at.as_deref())).collect();
     let unready = || {
-        let ready = pod.status.conditions.iter().find(|one| one.kind == "Ready" && one.status == "False");
+        let ready =
+            pod.status.conditions.iter().find(|one| one.kind == "Ready" && one.status == "False");
         ready.and_then(|one| at(one.last_transition_time.as_deref()))
     };
     let deleted = || {
@@ -172,7 +182,10 @@ fn ended_us(pod: &JobPodJson<'_>) -> i64 {
         at(pod.metadata.deletion_timestamp.as_deref()).map(|end| end.saturating_sub(grace_us))
     };
     let last = ends.and_then(|ends| ends.into_iter().max());
-    last.or_else(unready).or_else(deleted).or_else(|| at(pod.metadata.creation_timestamp.as_deref())).unwrap_or(0)
+    last.or_else(unready)
+        .or_else(deleted)
+        .or_else(|| at(pod.metadata.creation_timestamp.as_deref()))
+        .unwrap_or(0)
 }
 
 /// The reader names its fields for serde, which ignores a misspelt one: in these pods the compiler checks the names.
@@ -221,7 +234,9 @@ mod tests {
             ignored_failures: 0,
             restarts: 4,
             ended_us: 6_000_000,
-            exit_codes: [("b", 7), ("i", 9), ("s", 137)].map(|(name, code)| (name.into(), code)).into(),
+            exit_codes: [("b", 7), ("i", 9), ("s", 137)]
+                .map(|(name, code)| (name.into(), code))
+                .into(),
             conditions: [("DisruptionTarget".into(), "True".into())].into(),
         };
         assert_eq!(read(&metadata, &status), expected);
@@ -235,7 +250,8 @@ mod tests {
             deletion_timestamp: second(40),
             deletion_grace_period_seconds: 30,
         });
-        let running = typed!(PodStatus { container_statuses: [{ name: "a", state: { running: {} } }] });
+        let running =
+            typed!(PodStatus { container_statuses: [{ name: "a", state: { running: {} } }] });
         let unready = typed!(PodStatus {
             container_statuses: running.container_statuses(),
             conditions: [{ type: "Ready", status: ConditionStatus::False, last_transition_time: second(5) }],

@@ -58,7 +58,8 @@ mod tests {
     #[test]
     fn get_finds_labels_of_unsorted_json() {
         let labels: Labels = api_json::from_str(r#"{"b":"2","a":"1","c/d":""}"#).unwrap();
-        let found: Vec<Option<&str>> = ["a", "b", "c/d", "e"].iter().map(|key| labels.get(key)).collect();
+        let found: Vec<Option<&str>> =
+            ["a", "b", "c/d", "e"].iter().map(|key| labels.get(key)).collect();
         assert_eq!(found, [Some("1"), Some("2"), Some(""), None]);
         assert_eq!(labels, [("c/d", ""), ("a", "1"), ("b", "2")].into_iter().collect());
     }

@@ -25,7 +25,12 @@ impl LazyObject {
 
     /// The object, which shares its memory with the cache.
     pub fn get<K: View>(&self) -> K {
-        K::of(&self.decoded.get_or_insert_with(|| with_size(decode(&self.entry.value()).unwrap_or_default()))).clone()
+        K::of(
+            &self
+                .decoded
+                .get_or_insert_with(|| with_size(decode(&self.entry.value()).unwrap_or_default())),
+        )
+        .clone()
     }
 }
 

@@ -45,8 +45,12 @@ impl Owner {
 
     /// Its form in `metadata.ownerReferences`.
     pub fn reference(&self) -> OwnerReference {
-        let mut reference =
-            typed!(OwnerReference { api_version: self.api_version, kind: self.kind, name: self.name, uid: self.uid });
+        let mut reference = typed!(OwnerReference {
+            api_version: self.api_version,
+            kind: self.kind,
+            name: self.name,
+            uid: self.uid
+        });
         if let Some(controller) = self.controller {
             reference.set_controller(controller);
         }
@@ -136,7 +140,8 @@ impl Meta {
     /// Reads the metadata of an object.
     pub fn read(object: &Value, revision: Revision) -> Self {
         Self::of(
-            MetaJson::deserialize(PartialObjectMetadata::of(object).metadata().json()).unwrap_or_default(),
+            MetaJson::deserialize(PartialObjectMetadata::of(object).metadata().json())
+                .unwrap_or_default(),
             revision,
         )
     }

@@ -25,7 +25,8 @@ pub trait NodeExt {
 
     /// Whether it has reported that it is not ready, or has been silent for its grace period.
     fn is_unready(&self) -> bool {
-        matches!(self.readiness(), Some(ConditionStatus::False | ConditionStatus::Unknown)) && !self.is_suspected()
+        matches!(self.readiness(), Some(ConditionStatus::False | ConditionStatus::Unknown))
+            && !self.is_suspected()
     }
 
     /// Whether an administrator has declared that it is shut down: nothing has to wait for its kubelet.
@@ -45,12 +46,15 @@ impl NodeExt for Node {
 
     fn is_suspected(&self) -> bool {
         let ready = self.status().conditions().condition("Ready");
-        ready.is_some_and(|ready| ready.status() == Some(ConditionStatus::Unknown) && ready.reason() == SUSPECTED)
+        ready.is_some_and(|ready| {
+            ready.status() == Some(ConditionStatus::Unknown) && ready.reason() == SUSPECTED
+        })
     }
 
     fn is_unreachable(&self) -> bool {
         self.status().conditions().condition("Ready").is_some_and(|ready| {
-            ready.status() == Some(ConditionStatus::Unknown) && [SUSPECTED, STOPPED_REPORTING].contains(&ready.reason())
+            ready.status() == Some(ConditionStatus::Unknown)
+                && [SUSPECTED, STOPPED_REPORTING].contains(&ready.reason())
         })
     }
 
@@ -65,7 +69,8 @@ impl NodeExt for Node {
     fn failure_domain(&self) -> String {
         let labels = self.metadata().labels();
         let either = |beta: &str, name: &str| labels.get(beta).unwrap_or_else(|| labels.at(name));
-        let region = either("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region");
+        let region =
+            either("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region");
         format!("{region}/{}", either("failure-domain.beta.kubernetes.io/zone", ZONE))
     }
 }

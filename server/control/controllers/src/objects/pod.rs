@@ -166,8 +166,14 @@ struct FieldTerm {
 impl Affinity {
     /// The one node that it names (`metadata.name in (…)`); empty when it does not.
     fn node(self) -> Box<str> {
-        let fields = self.node_affinity.required.node_selector_terms.into_iter().flat_map(|term| term.match_fields);
-        let mut named = fields.filter(|field| field.key == "metadata.name" && field.operator == "In");
+        let fields = self
+            .node_affinity
+            .required
+            .node_selector_terms
+            .into_iter()
+            .flat_map(|term| term.match_fields);
+        let mut named =
+            fields.filter(|field| field.key == "metadata.name" && field.operator == "In");
         match named.next().map(|field| field.values) {
             Some(mut names) if names.len() == 1 => names.remove(0),
             _ => Box::default(),
@@ -242,40 +248,54 @@ impl Pod {
             "Unknown" => Phase::Unknown,
             _ => Phase::Pending,
         };
-        let cost = metadata.annotations.pod_deletion_cost.as_deref().and_then(|cost| cost.parse().ok());
-        let failover = metadata.annotations.failover_within.as_deref().and_then(Failover::parse).map(|within| {
-            match status.conditions.iter().find(|c| c.kind == failover::CONDITION) {
-                Some(condition) if condition.status == "True" => (within, Fencing::Promised),
-                Some(_) => (within, Fencing::Refused),
-                None if status.start_time.is_some() => (within, Fencing::Ignored),
-                None => (within, Fencing::NotStarted),
-            }
-        });
+        let cost =
+            metadata.annotations.pod_deletion_cost.as_deref().and_then(|cost| cost.parse().ok());
+        let failover =
+            metadata.annotations.failover_within.as_deref().and_then(Failover::parse).map(
+                |within| match status.conditions.iter().find(|c| c.kind == failover::CONDITION) {
+                    Some(condition) if condition.status == "True" => (within, Fencing::Promised),
+                    Some(_) => (within, Fencing::Refused),
+                    None if status.start_time.is_some() => (within, Fencing::Ignored),
+                    None => (within, Fencing::NotStarted),
+                },
+            );
         let is_force_deleted = metadata.deletion_grace_period_seconds == Some(0);
         let meta = Meta::of(metadata, revision);
-        let is_of_job = meta.controller().is_some_and(|owner| owner.kind == "Job") || meta.has_finalizer(JOB_TRACKING);
+        let is_of_job = meta.controller().is_some_and(|owner| owner.kind == "Job")
+            || meta.has_finalizer(JOB_TRACKING);
         let is_bound = !spec.node_name.is_empty();
         let has_dns_name = !spec.hostname.is_empty() && !spec.subdomain.is_empty();
         let mut generated = status.resource_claim_statuses;
         generated.extend(status.extended_resource_claim_status);
-        let mounts = spec.init_containers.iter().chain(&spec.containers).flat_map(|c| &c.volume_mounts);
-        let mounted = LazyCell::new(|| mounts.map(|mount| mount.name.as_str()).collect::<BTreeSet<_>>());
+        let mounts =
+            spec.init_containers.iter().chain(&spec.containers).flat_map(|c| &c.volume_mounts);
+        let mounted =
+            LazyCell::new(|| mounts.map(|mount| mount.name.as_str()).collect::<BTreeSet<_>>());
         let is_mounted = move |volume: &str| mounted.contains(volume);
-        let claims = PodClaims::of(&meta.name, spec.volumes, is_mounted, spec.resource_claims, generated);
+        let claims =
+            PodClaims::of(&meta.name, spec.volumes, is_mounted, spec.resource_claims, generated);
         let sidecars = spec.init_containers.into_iter().filter(|c| c.restart_policy == "Always");
-        let ports =
-            spec.containers.into_iter().chain(sidecars).flat_map(|c| c.ports).filter(|port| !port.name.is_empty());
+        let ports = spec
+            .containers
+            .into_iter()
+            .chain(sidecars)
+            .flat_map(|c| c.ports)
+            .filter(|port| !port.name.is_empty());
         Some(Self {
             meant_for: if is_bound { Box::default() } else { spec.affinity.node() },
             node: spec.node_name.into(),
             phase,
-            ready_since_us: ready.map(|c| c.last_transition_time.as_deref().and_then(time::parse).unwrap_or(0)),
+            ready_since_us: ready
+                .map(|c| c.last_transition_time.as_deref().and_then(time::parse).unwrap_or(0)),
             ip: status.pod_ip.into(),
             second_ip: status.pod_ips.get(1).map(|second| (*second.ip).into()).unwrap_or_default(),
             dns_name: has_dns_name.then(|| Box::new((spec.hostname, spec.subdomain))),
             claims,
             group_name: spec.scheduling_group.pod_group_name,
-            is_disruption_target: status.conditions.iter().any(|c| c.kind == "DisruptionTarget" && c.status == "True"),
+            is_disruption_target: status
+                .conditions
+                .iter()
+                .any(|c| c.kind == "DisruptionTarget" && c.status == "True"),
             is_force_deleted,
             restarts: status.container_statuses.iter().map(|c| c.restart_count).sum(),
             deletion_cost: cost.unwrap_or(0),
@@ -289,7 +309,10 @@ impl Pod {
 
     /// The PersistentVolumeClaims of its volumes.
     pub fn volume_claims(&self) -> impl Iterator<Item = Key> {
-        self.claims.iter().flat_map(|claims| &claims.volumes).map(|name| Key::new(&self.meta.namespace, name))
+        self.claims
+            .iter()
+            .flat_map(|claims| &claims.volumes)
+            .map(|name| Key::new(&self.meta.namespace, name))
     }
 
     /// Its PodGroup.
@@ -299,7 +322,10 @@ impl Pod {
 
     /// The ResourceClaims that it uses.
     pub fn resource_claims(&self) -> impl Iterator<Item = Key> {
-        self.claims.iter().flat_map(|claims| &claims.resources).map(|name| Key::new(&self.meta.namespace, name))
+        self.claims
+            .iter()
+            .flat_map(|claims| &claims.resources)
+            .map(|name| Key::new(&self.meta.namespace, name))
     }
 
     /// Whether it is neither finished nor being deleted, as Kubernetes' `IsPodActive`.
@@ -325,7 +351,9 @@ impl Pod {
     /// Whether it has been ready for at least `min_ready_s` seconds.
     pub fn available(&self, min_ready_s: i64, now_us: i64) -> bool {
         self.active()
-            && self.ready_since_us.is_some_and(|since| since + min_ready_s * 1_000_000 <= now_us || min_ready_s == 0)
+            && self
+                .ready_since_us
+                .is_some_and(|since| since + min_ready_s * 1_000_000 <= now_us || min_ready_s == 0)
     }
 }
 
@@ -360,15 +388,24 @@ mod tests {
         })
         .to_string();
         let pod = Pod::read(bytes.as_bytes(), 7).unwrap();
-        assert_eq!((&*pod.meta.name, &*pod.meta.namespace, pod.meta.revision, pod.meta.deleting), ("a", "n", 7, true));
-        assert_eq!((pod.meta.labels.get("x"), pod.meta.controller().map(|o| &*o.uid)), (Some("y"), Some("o")));
+        assert_eq!(
+            (&*pod.meta.name, &*pod.meta.namespace, pod.meta.revision, pod.meta.deleting),
+            ("a", "n", 7, true)
+        );
+        assert_eq!(
+            (pod.meta.labels.get("x"), pod.meta.controller().map(|o| &*o.uid)),
+            (Some("y"), Some("o"))
+        );
         assert_eq!((&*pod.node, &*pod.ip, pod.phase), ("n1", "10.0.0.1", Phase::Running));
         assert_eq!((pod.ready_since_us, pod.restarts, pod.deletion_cost), (Some(2_000_000), 3, -5));
         assert_eq!(
             pod.ports.iter().map(|p| (&*p.name, p.number, &*p.protocol)).collect::<Vec<_>>(),
             [("http", 80, "TCP")]
         );
-        assert_eq!(pod.tolerations.iter().map(|t| (&*t.key, t.seconds)).collect::<Vec<_>>(), [("k", Some(300))]);
+        assert_eq!(
+            pod.tolerations.iter().map(|t| (&*t.key, t.seconds)).collect::<Vec<_>>(),
+            [("k", Some(300))]
+        );
         assert_eq!(Pod::read(b"{}", 1), None);
     }
 
@@ -416,7 +453,8 @@ mod tests {
             },
         });
         let read = |pod: &core::Pod| Pod::read(pod.json().to_string().as_bytes(), 7).unwrap();
-        let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
+        let names =
+            |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
         let [api_version, kind, name, uid] = ["v1", "K", "r", "o"].map(str::to_owned);
         let meta = Meta {
             namespace: "n".into(),
@@ -425,7 +463,15 @@ mod tests {
             revision: 7,
             generation: 4,
             labels: [("x", "y")].into_iter().collect(),
-            owners: [Owner { api_version, kind, name, uid, controller: Some(true), blocks: Some(true) }].into(),
+            owners: [Owner {
+                api_version,
+                kind,
+                name,
+                uid,
+                controller: Some(true),
+                blocks: Some(true),
+            }]
+            .into(),
             finalizers: names(&["f"]),
             deleting: true,
             created_us: 1_000_000,
@@ -437,8 +483,11 @@ mod tests {
             resources: names(&["r1", "r2", "r3"]),
             pending_templates: names(&["t2"]),
         };
-        let port =
-            |name: &str, number, protocol: &str| NamedPort { name: name.into(), number, protocol: protocol.into() };
+        let port = |name: &str, number, protocol: &str| NamedPort {
+            name: name.into(),
+            number,
+            protocol: protocol.into(),
+        };
         let [key, operator, value, effect] = ["k", "Equal", "v", "NoExecute"].map(Box::from);
         let expected = Pod {
             meta: Arc::new(meta),

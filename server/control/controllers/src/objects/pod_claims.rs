@@ -55,7 +55,8 @@ impl PodClaims {
         for volume in volumes {
             let ephemeral = volume.ephemeral.map(|_| format!("{pod}-{}", volume.name));
             claims.ephemeral.extend(ephemeral.clone());
-            let claim = volume.persistent_volume_claim.map(|source| source.claim_name).or(ephemeral);
+            let claim =
+                volume.persistent_volume_claim.map(|source| source.claim_name).or(ephemeral);
             claims.mounted.extend(claim.clone().filter(|_| is_mounted(&volume.name)));
             claims.volumes.extend(claim);
         }
@@ -65,7 +66,9 @@ impl PodClaims {
                 claims.pending_templates.extend(claim.resource_claim_template_name);
             }
         }
-        claims.resources.extend(generated.into_iter().filter_map(|claim| claim.resource_claim_name));
+        claims
+            .resources
+            .extend(generated.into_iter().filter_map(|claim| claim.resource_claim_name));
         (claims != Self::default()).then(|| Box::new(claims))
     }
 }

@@ -7,6 +7,10 @@ pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 /// Whether a Service has the topology mode Auto.
 pub fn is_topology_aware(service: &Service) -> bool {
-    let modes = ["service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode"];
-    matches!(modes.iter().find_map(|name| service.metadata().annotations().get(name)), Some("Auto" | "auto"))
+    let modes =
+        ["service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode"];
+    matches!(
+        modes.iter().find_map(|name| service.metadata().annotations().get(name)),
+        Some("Auto" | "auto")
+    )
 }

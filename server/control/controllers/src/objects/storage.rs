@@ -1,7 +1,9 @@
 //! The fields that PersistentVolumes and their claims have in common, and the references between them.
 
 use api_types::View;
-use api_types::core::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeSpec};
+use api_types::core::{
+    PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeSpec,
+};
 
 use crate::Key;
 
@@ -57,8 +59,12 @@ pub fn claim_key(volume: &PersistentVolume) -> Option<Key> {
 /// The provisioned folder, `pvc-UID`, that a volume's path leads into, unless it was provisioned for this volume.
 pub fn borrowed_folder(volume: &PersistentVolume) -> Option<&str> {
     let paths = [volume.spec().host_path().path(), volume.spec().local().path()];
-    let folder = paths.into_iter().flat_map(|path| path.split('/')).rfind(|part| part.starts_with("pvc-"))?;
+    let folder = paths
+        .into_iter()
+        .flat_map(|path| path.split('/'))
+        .rfind(|part| part.starts_with("pvc-"))?;
     let metadata = volume.metadata();
-    let is_own = folder == metadata.name() && metadata.annotations().contains_key("volume.kubernetes.io/selected-node");
+    let is_own = folder == metadata.name()
+        && metadata.annotations().contains_key("volume.kubernetes.io/selected-node");
     (!is_own).then_some(folder)
 }

@@ -38,9 +38,13 @@ pub fn tolerated_us<'a, T: AnyToleration + 'a>(
     taint: &impl AnyTaint,
 ) -> Option<i64> {
     let taint = TaintFields { effect: TaintEffect::NoExecute.as_str(), ..taint.fields() };
-    let mut matching = tolerations.filter(|(toleration, _)| toleration.tolerates(&taint)).peekable();
+    let mut matching =
+        tolerations.filter(|(toleration, _)| toleration.tolerates(&taint)).peekable();
     if matching.peek().is_none() {
         return Some(0);
     }
-    matching.filter_map(|(_, seconds)| seconds).min().map(|seconds| seconds.max(0).saturating_mul(1_000_000))
+    matching
+        .filter_map(|(_, seconds)| seconds)
+        .min()
+        .map(|seconds| seconds.max(0).saturating_mul(1_000_000))
 }

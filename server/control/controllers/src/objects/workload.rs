@@ -63,14 +63,24 @@ impl ReplicaSet {
     }
 
     /// Reads a ReplicationController, which differs only in its selector.
-    pub fn of_controller(object: &ReplicationController, stored: Arc<LazyObject>, meta: Arc<Meta>) -> Self {
+    pub fn of_controller(
+        object: &ReplicationController,
+        stored: Arc<LazyObject>,
+        meta: Arc<Meta>,
+    ) -> Self {
         let selector = Selector::from_map(object.spec().selector().json());
         Self::of(apps::ReplicaSet::of(object.json()), stored, meta, selector)
     }
 
-    fn of(object: &apps::ReplicaSet, stored: Arc<LazyObject>, meta: Arc<Meta>, selector: Selector) -> Self {
+    fn of(
+        object: &apps::ReplicaSet,
+        stored: Arc<LazyObject>,
+        meta: Arc<Meta>,
+        selector: Selector,
+    ) -> Self {
         let spec = object.spec();
-        let (replicas, min_ready_s) = (spec.replicas().unwrap_or(1), spec.min_ready_seconds().unwrap_or(0));
+        let (replicas, min_ready_s) =
+            (spec.replicas().unwrap_or(1), spec.min_ready_seconds().unwrap_or(0));
         Self { meta, replicas, min_ready_s, selector, stored }
     }
 
@@ -90,13 +100,17 @@ impl Deployment {
     pub fn read(object: &apps::Deployment, stored: Arc<LazyObject>, meta: Arc<Meta>) -> Self {
         let spec = object.spec();
         let replicas = spec.replicas().unwrap_or(1);
-        let rolling = (spec.strategy().type_() != Some(DeploymentStrategyType::Recreate)).then(|| {
-            let bounds = spec.strategy().rolling_update();
-            let surge = amount(bounds.max_surge(), replicas, true);
-            let unavailable = amount(bounds.max_unavailable(), replicas, false).min(replicas);
-            // Both can round to 0. As in Kubernetes one pod may be unavailable then, or the update could not proceed.
-            RollingUpdate { surge, unavailable: if surge == 0 && unavailable == 0 { 1 } else { unavailable } }
-        });
+        let rolling =
+            (spec.strategy().type_() != Some(DeploymentStrategyType::Recreate)).then(|| {
+                let bounds = spec.strategy().rolling_update();
+                let surge = amount(bounds.max_surge(), replicas, true);
+                let unavailable = amount(bounds.max_unavailable(), replicas, false).min(replicas);
+                // Both can round to 0. As in Kubernetes one pod may be unavailable then, or the update could not proceed.
+                RollingUpdate {
+                    surge,
+                    unavailable: if surge == 0 && unavailable == 0 { 1 } else { unavailable },
+                }
+            });
         Self {
             meta,
             replicas,
@@ -104,7 +118,10 @@ impl Deployment {
             selector: Selector::from_object(spec.selector().json()),
             paused: spec.paused() == Some(true),
             rolling,
-            history_limit: spec.revision_history_limit().and_then(|n| usize::try_from(n).ok()).unwrap_or(10),
+            history_limit: spec
+                .revision_history_limit()
+                .and_then(|n| usize::try_from(n).ok())
+                .unwrap_or(10),
             progress_deadline_s: spec.progress_deadline_seconds().unwrap_or(600),
             stored,
         }
@@ -133,11 +150,17 @@ mod tests {
 
     #[test]
     fn percentages_round_as_in_kubernetes() {
-        for (value, replicas, surge, unavailable) in
-            [(json!("25%"), 10, 3, 2), (json!("25%"), 4, 1, 1), (json!(2), 10, 2, 2), (json!("25%"), 1, 1, 0)]
-        {
+        for (value, replicas, surge, unavailable) in [
+            (json!("25%"), 10, 3, 2),
+            (json!("25%"), 4, 1, 1),
+            (json!(2), 10, 2, 2),
+            (json!("25%"), 1, 1, 0),
+        ] {
             assert_eq!(
-                (amount(IntOrString::of(&value), replicas, true), amount(IntOrString::of(&value), replicas, false)),
+                (
+                    amount(IntOrString::of(&value), replicas, true),
+                    amount(IntOrString::of(&value), replicas, false)
+                ),
                 (surge, unavailable),
                 "{value}"
             );

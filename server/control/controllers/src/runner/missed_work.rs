@@ -26,24 +26,30 @@ pub struct MissedWork {
 impl Runner {
     /// Reconciles every key as if it were just before the next timer, without any effect. Finds nothing while work is under way.
     pub fn missed_work(&self, now: Moment) -> Vec<MissedWork> {
-        let is_idle = self.ready.is_empty() && self.in_flight.is_empty() && self.deferred.is_empty();
+        let is_idle =
+            self.ready.is_empty() && self.in_flight.is_empty() && self.deferred.is_empty();
         if !is_idle || self.is_busy() || self.view.is_behind() {
             return Vec::new();
         }
-        let ahead_us = self.next_timer_us().map_or(LOOKAHEAD_MAX_US, |at| at - now.steady_us - CLOCK_JUMP_US);
+        let ahead_us =
+            self.next_timer_us().map_or(LOOKAHEAD_MAX_US, |at| at - now.steady_us - CLOCK_JUMP_US);
         let ahead_us = ahead_us.clamp(0, LOOKAHEAD_MAX_US);
         let then = Moment { wall_us: now.wall_us + ahead_us, steady_us: now.steady_us + ahead_us };
         let objects = self.view.page(None, usize::MAX);
         let mut items = BTreeSet::new();
-        for (row, controller) in self.controllers.iter().enumerate().filter(|(_, one)| !one.is_edge_triggered) {
-            let woken = objects.iter().flat_map(|(_, change)| (controller.wakes)(&self.view, change));
+        for (row, controller) in
+            self.controllers.iter().enumerate().filter(|(_, one)| !one.is_edge_triggered)
+        {
+            let woken =
+                objects.iter().flat_map(|(_, change)| (controller.wakes)(&self.view, change));
             items.extend(woken.chain((controller.at_start)(&self.view)).map(|key| (row, key)));
         }
         items.into_iter().filter_map(|item| self.missed_work_of(item, then)).collect()
     }
 
     fn missed_work_of(&self, item: Item, then: Moment) -> Option<MissedWork> {
-        let is_due = self.timer_of.get(&item).is_some_and(|at| *at <= then.steady_us + DELAY_MAX_US);
+        let is_due =
+            self.timer_of.get(&item).is_some_and(|at| *at <= then.steady_us + DELAY_MAX_US);
         if is_due || self.failures.contains_key(&item) || self.set_aside.contains_key(&item) {
             return None;
         }
@@ -52,7 +58,8 @@ impl Runner {
         let now = Now { wall_us: then.wall_us, steady_us: then.steady_us, ..carried };
         let mut plan = (controller.reconcile)(&self.view, &item.1, &now);
         plan.drop_creations(|target| self.view.is_terminating(&target.namespace));
-        let intent = plan.intents.into_iter().find(|intent| !matches!(intent, Intent::Event { .. }))?;
+        let intent =
+            plan.intents.into_iter().find(|intent| !matches!(intent, Intent::Event { .. }))?;
         Some(MissedWork { controller: controller.name, key: item.1, intent })
     }
 }

@@ -213,7 +213,8 @@ impl Runner {
         let after = match &self.initial_list {
             InitialList::NotStarted => {
                 for (row, controller) in self.controllers.iter().enumerate() {
-                    let keys = contain(Part::Controller, || (controller.at_start)(&self.view)).unwrap_or_default();
+                    let keys = contain(Part::Controller, || (controller.at_start)(&self.view))
+                        .unwrap_or_default();
                     self.ready.extend(keys.into_iter().map(|key| (row, key)));
                 }
                 None
@@ -251,7 +252,9 @@ impl Runner {
     fn wake_for(&mut self, change: &Change) {
         for row in 0..self.controllers.len() {
             // A timer can be due in years, like that of a Job's TTL. It must not outlive its object.
-            if change.new.is_none() && self.controllers[row].kind.is_some_and(|kind| change.is(kind)) {
+            if change.new.is_none()
+                && self.controllers[row].kind.is_some_and(|kind| change.is(kind))
+            {
                 self.fire_timer((row, change.key.clone()));
             }
             self.handle(row, change);
@@ -260,7 +263,8 @@ impl Runner {
 
     /// Wakes the keys of one controller. A change that it panics on is kept for another attempt.
     fn handle(&mut self, row: usize, change: &Change) {
-        let item = || (row, Key::new(UNHANDLED, change.kind.key(&change.key.namespace, &change.key.name)));
+        let item =
+            || (row, Key::new(UNHANDLED, change.kind.key(&change.key.namespace, &change.key.name)));
         let Controller { wakes, delay_us, .. } = self.controllers[row];
         let outcome = contain(Part::Controller, || {
             let keys = wakes(&self.view, change);
@@ -300,8 +304,10 @@ impl Runner {
 
     fn set_aside(&mut self, item: Item, panic: Panic) {
         let aside = self.set_aside.entry(item.clone()).or_default();
-        let pause_us = i64::try_from(aside.backoff.next_pause().as_micros()).unwrap_or(BACKOFF_MAX_US);
-        (aside.until_us, aside.unreported, aside.is_retried) = (self.steady_us + pause_us, Some(panic), false);
+        let pause_us =
+            i64::try_from(aside.backoff.next_pause().as_micros()).unwrap_or(BACKOFF_MAX_US);
+        (aside.until_us, aside.unreported, aside.is_retried) =
+            (self.steady_us + pause_us, Some(panic), false);
         self.wake(item);
     }
 
@@ -320,7 +326,11 @@ impl Runner {
     /// The warning about the object behind a key; `None` when the key stands for none.
     fn warning(&self, item: &Item, panic: &Panic) -> Option<Intent> {
         let (kind, meta) = self.object_of(item)?;
-        Intent::panic_warning(kind, &meta, format!("The controller has set the object aside and will retry: {panic}"))
+        Intent::panic_warning(
+            kind,
+            &meta,
+            format!("The controller has set the object aside and will retry: {panic}"),
+        )
     }
 
     /// The object behind a key.
@@ -374,8 +384,13 @@ impl Runner {
     /// Wakes the keys whose time or revision has come.
     fn wake_due(&mut self, now: Moment) {
         let offset_us = now.wall_us - now.steady_us;
-        let has_jumped = self.clock_offset_us.replace(offset_us).is_some_and(|last| offset_us - last > CLOCK_JUMP_US);
-        while let Some((_, item)) = self.timers.first().filter(|(at, _)| has_jumped || *at <= now.steady_us) {
+        let has_jumped = self
+            .clock_offset_us
+            .replace(offset_us)
+            .is_some_and(|last| offset_us - last > CLOCK_JUMP_US);
+        while let Some((_, item)) =
+            self.timers.first().filter(|(at, _)| has_jumped || *at <= now.steady_us)
+        {
             self.fire_timer(item.clone());
         }
         while self.deferred.first().is_some_and(|(revision, _)| *revision <= self.view.revision())
@@ -404,14 +419,17 @@ impl Runner {
             }
             self.awaiting.remove(&item);
             let controller = self.controllers[item.0];
-            let Some(plan) = self.plan_of_pause(&item).or_else(|| self.attempt(&item, now)) else { continue };
+            let Some(plan) = self.plan_of_pause(&item).or_else(|| self.attempt(&item, now)) else {
+                continue;
+            };
             if plan.intents.is_empty() {
                 continue;
             }
             let largest_bytes = plan.intents.iter().map(Intent::body_bytes).max().unwrap_or(0);
             let weight = (1 + largest_bytes / PLAN_WEIGHT_BYTES).min(PLAN_WEIGHT_MAX);
             self.in_flight_weights[item.0] += weight;
-            self.in_flight_weights[item.0] -= self.in_flight.insert(item.clone(), weight).unwrap_or(0);
+            self.in_flight_weights[item.0] -=
+                self.in_flight.insert(item.clone(), weight).unwrap_or(0);
             found = Some(PendingPlan { controller, row: item.0, key: item.1, plan });
             break;
         }
@@ -430,7 +448,8 @@ impl Runner {
             return None;
         }
         let dependencies = contain(Part::Controller, || self.dependencies(controller, &item.1));
-        let dependencies = dependencies.map_err(|panic| self.set_aside(item.clone(), panic)).ok()?;
+        let dependencies =
+            dependencies.map_err(|panic| self.set_aside(item.clone(), panic)).ok()?;
         if let Some(other) = dependencies.iter().find(|other| self.in_flight.contains_key(other)) {
             self.blocked.entry(other.clone()).or_default().insert(item.clone());
             return None;
@@ -440,8 +459,10 @@ impl Runner {
             return None;
         }
         self.reconciled[item.0] += 1;
-        let mut plan =
-            self.reconcile(controller, item, now).map_err(|panic| self.set_aside(item.clone(), panic)).ok()?;
+        let mut plan = self
+            .reconcile(controller, item, now)
+            .map_err(|panic| self.set_aside(item.clone(), panic))
+            .ok()?;
         self.throttle(item, &mut plan);
         if let Some(at) = plan.again_at_us {
             self.wake_at(item.clone(), now.steady_at(at).max(now.steady_us + 1000));
@@ -469,13 +490,20 @@ impl Runner {
 
     /// The items that a key depends on.
     fn dependencies(&self, controller: &Controller, key: &Key) -> Vec<Item> {
-        let row = |other: &'static Controller| self.controllers.iter().position(|row| std::ptr::eq(*row, other));
+        let row = |other: &'static Controller| {
+            self.controllers.iter().position(|row| std::ptr::eq(*row, other))
+        };
         let others = (controller.after)(&self.view, key).into_iter();
         others.filter_map(|(other, key)| Some((row(other)?, key))).collect()
     }
 
     /// Reconciles a key, and keeps what the plan leaves for the next one.
-    fn reconcile(&mut self, controller: &Controller, item: &Item, now: Moment) -> Result<Plan, Panic> {
+    fn reconcile(
+        &mut self,
+        controller: &Controller,
+        item: &Item,
+        now: Moment,
+    ) -> Result<Plan, Panic> {
         let carried = self.carried.remove(item).unwrap_or_default();
         let now = Now { wall_us: now.wall_us, steady_us: now.steady_us, ..carried };
         let outcome = contain(Part::Controller, || {
@@ -484,7 +512,8 @@ impl Runner {
         });
         let mut plan = outcome.inspect_err(|_| {
             // Windows and timeouts that the controller has measured go on.
-            self.carried.insert(item.clone(), Now { last: now.last, memory: now.memory, ..Now::default() });
+            self.carried
+                .insert(item.clone(), Now { last: now.last, memory: now.memory, ..Now::default() });
         })?;
         if let Some(group) = plan.cached_group.take() {
             self.view.aggregated.replace(&item.1.name, *group);
@@ -543,7 +572,10 @@ impl Runner {
             depths[row].reconciled = std::mem::take(reconciled);
             depths[row].timed = self.timer_counts[row];
         }
-        self.ready.iter().chain(self.blocked.values().flatten()).for_each(|(row, _)| depths[*row].ready += 1);
+        self.ready
+            .iter()
+            .chain(self.blocked.values().flatten())
+            .for_each(|(row, _)| depths[*row].ready += 1);
         self.deferred.iter().for_each(|(_, (row, _))| depths[*row].ready += 1);
         self.in_flight.keys().for_each(|(row, _)| depths[*row].in_flight += 1);
         let panicking = self.set_aside.keys().filter(|item| !self.failures.contains_key(item));

@@ -92,7 +92,13 @@ impl<K: Ord + Clone> Throttle<K> {
         delay.or(self.limit_repeats(key, plan, now_us))
     }
 
-    fn limit_creations(&mut self, key: &K, owner: Option<&Meta>, plan: &mut Plan, now_us: i64) -> Option<Delay> {
+    fn limit_creations(
+        &mut self,
+        key: &K,
+        owner: Option<&Meta>,
+        plan: &mut Plan,
+        now_us: i64,
+    ) -> Option<Delay> {
         let spec = owner.map(|owner| (owner.uid.clone(), owner.generation));
         let budget = self.budgets.entry(key.clone()).or_default();
         if budget.spec != spec || budget.full_at_us <= now_us {
@@ -102,15 +108,18 @@ impl<K: Ord + Clone> Throttle<K> {
         let earlier_refill_us = budget.refill_us();
         budget.size = budget.size.max(plan.desired_count).max(creations(plan));
         if budget.refill_us() != earlier_refill_us {
-            budget.full_at_us = now_us + (budget.full_at_us - now_us) / earlier_refill_us * budget.refill_us();
+            budget.full_at_us =
+                now_us + (budget.full_at_us - now_us) / earlier_refill_us * budget.refill_us();
         }
         let mut available = budget.available(now_us);
         plan.drop_creations(|_| {
             available -= 1;
             available < 0
         });
-        (available < 0)
-            .then(|| Delay { until_us: now_us + SECOND_US, warning: once(&mut budget.is_reported, CREATIONS_WARNING) })
+        (available < 0).then(|| Delay {
+            until_us: now_us + SECOND_US,
+            warning: once(&mut budget.is_reported, CREATIONS_WARNING),
+        })
     }
 
     fn limit_repeats(&mut self, key: &K, plan: &mut Plan, now_us: i64) -> Option<Delay> {
@@ -137,7 +146,8 @@ impl<K: Ord + Clone> Throttle<K> {
         if created > 0
             && let Some(budget) = self.budgets.get_mut(key)
         {
-            budget.full_at_us = budget.full_at_us.max(now_us) + i64::from(created) * budget.refill_us();
+            budget.full_at_us =
+                budget.full_at_us.max(now_us) + i64::from(created) * budget.refill_us();
         }
     }
 }
@@ -154,7 +164,9 @@ fn creations(plan: &Plan) -> i64 {
 fn without_revision(intent: &Intent) -> Intent {
     let mut intent = intent.clone();
     match &mut intent {
-        Intent::Patch { at, .. } | Intent::PatchStatus { at, .. } | Intent::PatchSubresource { at, .. } => *at = None,
+        Intent::Patch { at, .. }
+        | Intent::PatchStatus { at, .. }
+        | Intent::PatchSubresource { at, .. } => *at = None,
         Intent::Update { at, .. } | Intent::IssueToken { at, .. } => *at = 0,
         _ => {}
     }

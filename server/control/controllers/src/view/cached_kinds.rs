@@ -48,8 +48,10 @@ static TYPED: &[&Kind] = &[
 ];
 
 /// The kinds that are cached as their stored bytes, which the state holds anyway: parsed, they would take more than the pods that they list.
-static UNPARSED: &[&Kind] =
-    &[&api_kinds::core::endpoints::ENDPOINTS, &api_kinds::networking::endpoint_slice::ENDPOINT_SLICE];
+static UNPARSED: &[&Kind] = &[
+    &api_kinds::core::endpoints::ENDPOINTS,
+    &api_kinds::networking::endpoint_slice::ENDPOINT_SLICE,
+];
 
 /// Whether more than the metadata of a kind is cached.
 pub(super) fn is_cached(kind: &Kind) -> bool {
@@ -66,16 +68,24 @@ pub(super) fn without_template(kind: &Kind, object: &Value) -> Option<Value> {
     let mut reduced = object.clone();
     let object = &mut reduced;
     match kind.kind {
-        "ControllerRevision" => _ = apps::ControllerRevision::of_mut(object).remove(apps::ControllerRevision::DATA),
-        "CronJob" => _ = batch::CronJob::of_mut(object).spec_mut().remove(batch::CronJobSpec::JOB_TEMPLATE),
-        "DaemonSet" => _ = apps::DaemonSet::of_mut(object).spec_mut().remove(apps::DaemonSetSpec::TEMPLATE),
+        "ControllerRevision" => {
+            _ = apps::ControllerRevision::of_mut(object).remove(apps::ControllerRevision::DATA)
+        }
+        "CronJob" => {
+            _ = batch::CronJob::of_mut(object).spec_mut().remove(batch::CronJobSpec::JOB_TEMPLATE)
+        }
+        "DaemonSet" => {
+            _ = apps::DaemonSet::of_mut(object).spec_mut().remove(apps::DaemonSetSpec::TEMPLATE)
+        }
         "Job" => _ = batch::Job::of_mut(object).spec_mut().remove(batch::JobSpec::TEMPLATE),
         "ReplicationController" => {
             _ = core::ReplicationController::of_mut(object)
                 .spec_mut()
                 .remove(core::ReplicationControllerSpec::TEMPLATE);
         }
-        "StatefulSet" => _ = apps::StatefulSet::of_mut(object).spec_mut().remove(apps::StatefulSetSpec::TEMPLATE),
+        "StatefulSet" => {
+            _ = apps::StatefulSet::of_mut(object).spec_mut().remove(apps::StatefulSetSpec::TEMPLATE)
+        }
         _ => return None,
     }
     Some(reduced)
@@ -84,8 +94,9 @@ pub(super) fn without_template(kind: &Kind, object: &Value) -> Option<Value> {
 /// Whether an object may have owners, finalizers or a deletion timestamp. The words may also occur elsewhere in it: then its
 /// metadata is cached needlessly.
 pub(super) fn has_relevant_metadata(bytes: &[u8]) -> bool {
-    static WORDS: LazyLock<[memmem::Finder<'static>; 3]> =
-        LazyLock::new(|| ["\"ownerReferences\"", "\"finalizers\"", "\"deletionTimestamp\""].map(memmem::Finder::new));
+    static WORDS: LazyLock<[memmem::Finder<'static>; 3]> = LazyLock::new(|| {
+        ["\"ownerReferences\"", "\"finalizers\"", "\"deletionTimestamp\""].map(memmem::Finder::new)
+    });
     WORDS.iter().any(|word| word.find(bytes).is_some())
 }
 
@@ -104,8 +115,11 @@ mod tests {
             json!({"spec": {"other": items}}),
             json!({"metadata": {"ownerReferences": items}}),
         ];
-        for (kind, shape) in COMPLETE.iter().flat_map(|kind| shapes.iter().map(move |shape| (kind, shape))) {
-            let counted = derived_bytes(kind.key("n", "a").as_bytes(), shape.to_string().as_bytes());
+        for (kind, shape) in
+            COMPLETE.iter().flat_map(|kind| shapes.iter().map(move |shape| (kind, shape)))
+        {
+            let counted =
+                derived_bytes(kind.key("n", "a").as_bytes(), shape.to_string().as_bytes());
             let decoded = api_cache::decoded_bytes(shape) as u64;
             // Both are estimates, and that of the cache is high for small maps.
             assert!(counted >= decoded * 4 / 5, "{}: {counted} of {decoded}", kind.kind);

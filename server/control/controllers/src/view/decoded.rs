@@ -44,7 +44,8 @@ impl Decoded {
     pub(super) fn of(kind: &'static Kind, key: &Key, entry: &Arc<Entry>) -> Option<Self> {
         planted_panic!("view", key.name);
         if kind.is(&pod::POD) {
-            return Pod::read(&entry.value_without_managed_fields(), entry.mod_revision).map(Self::Pod);
+            return Pod::read(&entry.value_without_managed_fields(), entry.mod_revision)
+                .map(Self::Pod);
         }
         let (bytes, revision) = (&*entry.value(), entry.mod_revision);
         if is_unparsed(kind) {
@@ -52,7 +53,8 @@ impl Decoded {
             return Some(Self::Other(Arc::new(Meta::read_bytes(bytes, revision)?), content));
         }
         if kind.is(&CUSTOM_RESOURCE_DEFINITION) {
-            let (definition, meta) = (Arc::new(Crd::parse(bytes)?), Meta::read_bytes(bytes, revision)?);
+            let (definition, meta) =
+                (Arc::new(Crd::parse(bytes)?), Meta::read_bytes(bytes, revision)?);
             let stored = definition.storage_kind();
             return Some(Self::Other(Arc::new(meta), Content::Definition(definition, stored)));
         }
@@ -71,7 +73,11 @@ impl Decoded {
             Content::Whole {
                 indexes: indexes::of_object(kind, key, &object),
                 node: kind.is(&core::node::NODE).then(|| Box::new(Node::of(&object))),
-                daemon: kind.is(&apps::daemon_set::DAEMON_SET).then(|| Daemon::of(&object)).flatten().map(Box::new),
+                daemon: kind
+                    .is(&apps::daemon_set::DAEMON_SET)
+                    .then(|| Daemon::of(&object))
+                    .flatten()
+                    .map(Box::new),
                 complete: reduced.is_some().then(lazy),
                 object: reduced.unwrap_or(object),
             }

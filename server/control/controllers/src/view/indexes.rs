@@ -21,7 +21,8 @@ use crate::Key;
 use crate::objects::{Meta, NodeExt, Pod, VolumeOrClaim, service, storage};
 
 /// The built-in kinds that an autoscaler can scale.
-pub(crate) static SCALABLE: [&Kind; 4] = [&DEPLOYMENT, &REPLICA_SET, &STATEFUL_SET, &REPLICATION_CONTROLLER];
+pub(crate) static SCALABLE: [&Kind; 4] =
+    [&DEPLOYMENT, &REPLICA_SET, &STATEFUL_SET, &REPLICATION_CONTROLLER];
 
 /// The label of nodes that do not count for the health of their zone.
 const EXCLUDED_FROM_ZONE: &str = "node.kubernetes.io/exclude-disruption";
@@ -147,9 +148,17 @@ pub(super) fn of_object(kind: &Kind, key: &Key, object: &Value) -> Vec<Index> {
             let is_tainted = spec.devices().iter().any(|device| !device.taints().is_empty());
             is_tainted.then(|| Index::TaintedSlices(spec.driver().to_owned())).into_iter().collect()
         }
-        "Service" if service::is_topology_aware(Service::of(object)) => vec![Index::TopologyAwareServices],
+        "Service" if service::is_topology_aware(Service::of(object)) => {
+            vec![Index::TopologyAwareServices]
+        }
         "HorizontalPodAutoscaler" => vec![of_autoscaler(key, HorizontalPodAutoscaler::of(object))],
-        "ResourceQuota" if ResourceQuota::of(object).spec().hard().keys().any(|name| name.starts_with("count/")) => {
+        "ResourceQuota"
+            if ResourceQuota::of(object)
+                .spec()
+                .hard()
+                .keys()
+                .any(|name| name.starts_with("count/")) =>
+        {
             vec![Index::CountingQuotas]
         }
         "Node" => of_node(Node::of(object)),
@@ -176,7 +185,9 @@ fn of_node(node: &Node) -> Vec<Index> {
     let mut indexes = Vec::from_iter(node.is_unready().then_some(Index::UnreadyNodes));
     if !node.metadata().labels().contains_key(EXCLUDED_FROM_ZONE) {
         let is_ready = node.readiness() == Some(ConditionStatus::True);
-        indexes.extend([None, Some(node.failure_domain())].map(|zone| Index::ZoneNodes { zone, is_ready }));
+        indexes.extend(
+            [None, Some(node.failure_domain())].map(|zone| Index::ZoneNodes { zone, is_ready }),
+        );
     }
     indexes
 }
@@ -186,7 +197,8 @@ fn of_volume(volume: &PersistentVolume) -> Vec<Index> {
         Some(claim) => Index::VolumesOfClaim(claim),
         None => Index::UnclaimedVolumes(volume.class_name().to_owned()),
     };
-    let folder = storage::borrowed_folder(volume).map(|name| Index::VolumesInFolder(name.to_owned()));
+    let folder =
+        storage::borrowed_folder(volume).map(|name| Index::VolumesInFolder(name.to_owned()));
     of_attributes_classes(volume).chain([index]).chain(folder).collect()
 }
 
@@ -204,7 +216,10 @@ fn of_attributes_classes(object: &impl VolumeOrClaim) -> impl Iterator<Item = In
 
 fn of_autoscaler(key: &Key, autoscaler: &HorizontalPodAutoscaler) -> Index {
     let target = autoscaler.spec().scale_target_ref();
-    if SCALABLE.iter().any(|kind| kind.kind == target.kind() && kind.api_version() == target.api_version()) {
+    if SCALABLE
+        .iter()
+        .any(|kind| kind.kind == target.kind() && kind.api_version() == target.api_version())
+    {
         Index::AutoscalersOfWorkload(Key::new(&key.namespace, target.name()))
     } else {
         Index::AutoscalersOfCustomKinds(key.namespace.clone())

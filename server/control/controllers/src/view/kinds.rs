@@ -87,8 +87,12 @@ impl Kinds {
     /// As Kubernetes' REST mapper, it also knows each kind by its name in lower case.
     pub(super) fn by_name(&self, group: &str, kind: &str) -> Option<&'static Kind> {
         let kinds = self.by_name.get(group)?;
-        let is_lower_case_of = |name: &str| name.bytes().map(|byte| byte.to_ascii_lowercase()).eq(kind.bytes());
-        kinds.get(kind).or_else(|| kinds.values().find(|known| is_lower_case_of(known.kind))).copied()
+        let is_lower_case_of =
+            |name: &str| name.bytes().map(|byte| byte.to_ascii_lowercase()).eq(kind.bytes());
+        kinds
+            .get(kind)
+            .or_else(|| kinds.values().find(|known| is_lower_case_of(known.kind)))
+            .copied()
     }
 }
 

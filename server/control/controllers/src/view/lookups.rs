@@ -25,14 +25,27 @@ impl View {
     }
 
     /// An object of a kind that is cached as bytes, if its metadata is of interest.
-    pub fn parse<K: Resource>(&self, key: &Key, is_wanted: impl FnOnce(&Meta) -> bool) -> Option<Parsed<'_, K>> {
+    pub fn parse<K: Resource>(
+        &self,
+        key: &Key,
+        is_wanted: impl FnOnce(&Meta) -> bool,
+    ) -> Option<Parsed<'_, K>> {
         let object_ref = (id_of(K::resource()), key.clone());
         let meta = self.metas.get(&object_ref).filter(|meta| is_wanted(meta))?;
-        Some(Parsed { meta, body: K::from_json(api_json::from_slice(&self.unparsed.get(&object_ref)?.value()).ok()?) })
+        Some(Parsed {
+            meta,
+            body: K::from_json(
+                api_json::from_slice(&self.unparsed.get(&object_ref)?.value()).ok()?,
+            ),
+        })
     }
 
     /// The dependents of an owner that are of such a kind, and of interest.
-    pub fn parse_dependents<K: Resource>(&self, uid: &str, is_wanted: impl Fn(&Meta) -> bool) -> Vec<Parsed<'_, K>> {
+    pub fn parse_dependents<K: Resource>(
+        &self,
+        uid: &str,
+        is_wanted: impl Fn(&Meta) -> bool,
+    ) -> Vec<Parsed<'_, K>> {
         let keys = self.dependents(uid).filter(|(id, _)| *id == id_of(K::resource()));
         keys.filter_map(|(_, key)| self.parse(key, &is_wanted)).collect()
     }
@@ -53,7 +66,10 @@ impl View {
     }
 
     /// The objects of a cached kind in a namespace, or in all when `namespace` is empty.
-    pub fn all<K: Resource>(&self, namespace: &str) -> impl Iterator<Item = (&Key, &K)> + use<'_, K> {
+    pub fn all<K: Resource>(
+        &self,
+        namespace: &str,
+    ) -> impl Iterator<Item = (&Key, &K)> + use<'_, K> {
         self.list(K::resource(), namespace).map(|(key, object)| (key, K::of(object)))
     }
 
@@ -63,8 +79,13 @@ impl View {
     }
 
     /// The objects in a namespace, or in all when `namespace` is empty, read from the state.
-    pub fn read_all<K: Resource>(&self, namespace: &str) -> impl Iterator<Item = (Key, K)> + use<K> {
+    pub fn read_all<K: Resource>(
+        &self,
+        namespace: &str,
+    ) -> impl Iterator<Item = (Key, K)> + use<K> {
         let entries = self.entries(K::resource(), namespace);
-        entries.filter_map(|(key, entry)| Some((key, K::from_json(api_json::from_slice(&entry.value()).ok()?))))
+        entries.filter_map(|(key, entry)| {
+            Some((key, K::from_json(api_json::from_slice(&entry.value()).ok()?)))
+        })
     }
 }

@@ -109,9 +109,15 @@ fn read_meta(entry: &Entry) -> Option<Arc<Meta>> {
 impl View {
     /// The view of a snapshot.
     pub fn new(snapshot: &Snapshot, ca_pem: String) -> Self {
-        let mut view = Self { revision: snapshot.revision(), snapshot: snapshot.clone(), ca_pem, ..Self::default() };
+        let mut view = Self {
+            revision: snapshot.revision(),
+            snapshot: snapshot.clone(),
+            ca_pem,
+            ..Self::default()
+        };
         view.load(&CUSTOM_RESOURCE_DEFINITION);
-        let kinds: Vec<_> = view.kinds.all().filter(|kind| !kind.is(&CUSTOM_RESOURCE_DEFINITION)).collect();
+        let kinds: Vec<_> =
+            view.kinds.all().filter(|kind| !kind.is(&CUSTOM_RESOURCE_DEFINITION)).collect();
         for kind in kinds {
             view.load(kind);
         }
@@ -124,9 +130,11 @@ impl View {
 
     /// Caches the objects of a kind from the snapshot.
     fn load(&mut self, kind: &'static Kind) {
-        let (snapshot, prefix, is_cached) = (self.snapshot.clone(), kind.key_prefix(), is_cached(kind));
-        for entry in
-            snapshot.range(prefix.as_bytes(), None).filter(|entry| is_cached || has_relevant_metadata(&entry.value()))
+        let (snapshot, prefix, is_cached) =
+            (self.snapshot.clone(), kind.key_prefix(), is_cached(kind));
+        for entry in snapshot
+            .range(prefix.as_bytes(), None)
+            .filter(|entry| is_cached || has_relevant_metadata(&entry.value()))
         {
             if let Some((_, key)) = split_storage_key(&entry.key) {
                 self.put(&(id_of(kind), key), entry);
@@ -179,9 +187,14 @@ impl View {
         let (old_meta, old_object) = self.cached(&object_ref);
         let pods = self.update_object(&object_ref, event);
         let (new_meta, new_object) = self.cached(&object_ref);
-        let [old_of_pod, new_of_pod] = pods.each_ref().map(|pod| pod.as_ref().map(|pod| pod.meta.clone()));
+        let [old_of_pod, new_of_pod] =
+            pods.each_ref().map(|pod| pod.as_ref().map(|pod| pod.meta.clone()));
         let old = old_of_pod.or(old_meta).or_else(|| event.previous.as_deref().and_then(read_meta));
-        let new = if event.deleted { None } else { new_of_pod.or(new_meta).or_else(|| read_meta(&event.entry)) };
+        let new = if event.deleted {
+            None
+        } else {
+            new_of_pod.or(new_meta).or_else(|| read_meta(&event.entry))
+        };
         let kind = object_ref.0.kind();
         if kind.is(&CLUSTER_ROLE) {
             self.roles.update(&object_ref.1, new.as_deref().map(|meta| (meta, &*event.entry)));
@@ -208,7 +221,9 @@ impl View {
     }
 
     fn update_object(&mut self, object_ref: &ObjectRef, event: &Event) -> OldAndNewPod {
-        if !event.deleted && (is_cached(object_ref.0.kind()) || has_relevant_metadata(&event.entry.value())) {
+        if !event.deleted
+            && (is_cached(object_ref.0.kind()) || has_relevant_metadata(&event.entry.value()))
+        {
             return self.put(object_ref, &event.entry);
         }
         let old = self.remove(object_ref);
@@ -225,10 +240,17 @@ impl View {
 
     /// Forgets a custom kind, and the objects that a forced deletion has left: no request reaches them.
     fn undefine(&mut self, name: &str) {
-        let Some(kind) = self.definitions.remove(name).and_then(|definition| definition.storage_kind()) else { return };
+        let Some(kind) =
+            self.definitions.remove(name).and_then(|definition| definition.storage_kind())
+        else {
+            return;
+        };
         self.kinds.remove(kind);
-        let cached = self.metas.range((id_of(kind), Key::default())..).map(|(object_ref, _)| object_ref);
-        for object_ref in cached.take_while(|(id, _)| *id == id_of(kind)).cloned().collect::<Vec<_>>() {
+        let cached =
+            self.metas.range((id_of(kind), Key::default())..).map(|(object_ref, _)| object_ref);
+        for object_ref in
+            cached.take_while(|(id, _)| *id == id_of(kind)).cloned().collect::<Vec<_>>()
+        {
             self.remove(&object_ref);
         }
     }
@@ -236,10 +258,12 @@ impl View {
     fn put(&mut self, object_ref: &ObjectRef, entry: &Arc<Entry>) -> OldAndNewPod {
         let (kind, key) = (object_ref.0.kind(), &object_ref.1);
         let mut unreadable = None;
-        let decoded = contain(Part::View, || Decoded::of(kind, key, entry)).unwrap_or_else(|panic| {
-            unreadable = Some(panic);
-            contain(Part::View, || Decoded::metadata(kind, &entry.value(), entry.mod_revision)).ok()?
-        });
+        let decoded =
+            contain(Part::View, || Decoded::of(kind, key, entry)).unwrap_or_else(|panic| {
+                unreadable = Some(panic);
+                contain(Part::View, || Decoded::metadata(kind, &entry.value(), entry.mod_revision))
+                    .ok()?
+            });
         let pods = match decoded {
             Some(Decoded::Pod(pod)) => self.put_pod(object_ref, pod),
             Some(Decoded::Other(meta, content)) => {
@@ -287,7 +311,9 @@ impl View {
                 self.definitions.insert(definition.name().to_owned(), definition);
             }
             Content::ReplicaSet(set) => drop(self.replica_sets.insert(key.clone(), set)),
-            Content::Deployment(deployment) => drop(self.deployments.insert(key.clone(), deployment)),
+            Content::Deployment(deployment) => {
+                drop(self.deployments.insert(key.clone(), deployment))
+            }
             Content::Whole { object, complete, indexes, node, daemon } => {
                 self.with_templates.extend(complete.map(|complete| (object_ref.clone(), complete)));
                 self.nodes.extend(node.map(|node| (key.name.clone(), *node)));
@@ -300,7 +326,11 @@ impl View {
 
     /// The panic that the decoding of an object ended in.
     pub fn decoding_panic(&self, kind: &'static Kind, key: &Key) -> Option<&Panic> {
-        if self.unreadable.is_empty() { None } else { self.unreadable.get(&(id_of(kind), key.clone())) }
+        if self.unreadable.is_empty() {
+            None
+        } else {
+            self.unreadable.get(&(id_of(kind), key.clone()))
+        }
     }
 
     /// Whether an object, or one that it controls, could not be decoded. A controller would take it for missing or empty.
@@ -309,10 +339,15 @@ impl View {
             return false;
         }
         let has_unreadable_dependent = |meta: &Arc<Meta>| {
-            let mut unreadable = self.dependents(&meta.uid).filter(|dependent| self.unreadable.contains_key(dependent));
-            unreadable.any(|dependent| self.meta_of(dependent).is_some_and(|own| own.is_controlled_by(&meta.uid)))
+            let mut unreadable = self
+                .dependents(&meta.uid)
+                .filter(|dependent| self.unreadable.contains_key(dependent));
+            unreadable.any(|dependent| {
+                self.meta_of(dependent).is_some_and(|own| own.is_controlled_by(&meta.uid))
+            })
         };
-        self.decoding_panic(kind, key).is_some() || self.meta(kind, key).is_some_and(has_unreadable_dependent)
+        self.decoding_panic(kind, key).is_some()
+            || self.meta(kind, key).is_some_and(has_unreadable_dependent)
     }
 
     fn add_dependent(&mut self, object_ref: &ObjectRef, meta: &Meta, pod: Option<&Arc<Pod>>) {
@@ -377,12 +412,18 @@ impl View {
     }
 
     /// The objects of a cached kind in a namespace, or in all when `namespace` is empty.
-    pub fn list(&self, kind: &'static Kind, namespace: &str) -> impl Iterator<Item = (&Key, &Arc<Value>)> + use<'_> {
+    pub fn list(
+        &self,
+        kind: &'static Kind,
+        namespace: &str,
+    ) -> impl Iterator<Item = (&Key, &Arc<Value>)> + use<'_> {
         let id = id_of(kind);
         let namespace = namespace.to_owned();
         self.whole
             .range((id, Key::new(namespace.clone(), ""))..)
-            .take_while(move |((found, key), _)| *found == id && (namespace.is_empty() || key.namespace == namespace))
+            .take_while(move |((found, key), _)| {
+                *found == id && (namespace.is_empty() || key.namespace == namespace)
+            })
             .map(|((_, key), object)| (key, object))
     }
 
@@ -418,20 +459,26 @@ impl View {
     /// Looks up an owner in every namespace, by kind, name and UID.
     pub fn owner_anywhere(&self, owner: &Owner) -> Option<ObjectRef> {
         let kind = self.kind_of(owner).filter(|kind| kind.scope == Scope::Namespaced)?;
-        let places = self.list(&core::namespace::NAMESPACE, "").map(|(key, _)| Key::new(&key.name, &owner.name));
-        let mut found = places.filter(|key| self.look_up(id_of(kind), key).is_some_and(|meta| meta.uid == owner.uid));
+        let places = self
+            .list(&core::namespace::NAMESPACE, "")
+            .map(|(key, _)| Key::new(&key.name, &owner.name));
+        let mut found = places
+            .filter(|key| self.look_up(id_of(kind), key).is_some_and(|meta| meta.uid == owner.uid));
         found.next().map(|key| (id_of(kind), key))
     }
 
     /// Whether a namespace is terminating: nothing can be created in it.
     pub fn is_terminating(&self, namespace: &str) -> bool {
         !namespace.is_empty()
-            && self.meta(&core::namespace::NAMESPACE, &Key::new("", namespace)).is_some_and(|meta| meta.deleting)
+            && self
+                .meta(&core::namespace::NAMESPACE, &Key::new("", namespace))
+                .is_some_and(|meta| meta.deleting)
     }
 
     /// Whether the masters have lost a pod's node. The pod's own condition says so only after the grace period.
     pub fn is_unreachable(&self, pod: &Pod) -> bool {
-        self.body::<api_types::core::Node>(&Key::new("", &*pod.node)).is_some_and(NodeExt::is_unreachable)
+        self.body::<api_types::core::Node>(&Key::new("", &*pod.node))
+            .is_some_and(NodeExt::is_unreachable)
     }
 
     /// A complete object, read from the state: for kinds that are not cached.
@@ -445,7 +492,11 @@ impl View {
     }
 
     /// The stored objects of any kind in a namespace, or in all when `namespace` is empty: from the state, not parsed.
-    pub fn entries(&self, kind: &Kind, namespace: &str) -> impl Iterator<Item = (Key, Arc<Entry>)> + use<> {
+    pub fn entries(
+        &self,
+        kind: &Kind,
+        namespace: &str,
+    ) -> impl Iterator<Item = (Key, Arc<Entry>)> + use<> {
         let prefix = if namespace.is_empty() { kind.key_prefix() } else { kind.key(namespace, "") };
         let entries: Vec<_> = self.snapshot.range(prefix.as_bytes(), None).cloned().collect();
         entries.into_iter().filter_map(|entry| Some((split_storage_key(&entry.key)?.1, entry)))
@@ -460,8 +511,9 @@ impl View {
     pub(crate) fn dependents_of_unknown_kinds(&self) -> BTreeSet<&ObjectRef> {
         let of_unknown = self.dependents.iter().filter(|(uid, dependents)| {
             let first = dependents.keys().next().and_then(|first| self.meta_of(first));
-            first
-                .is_some_and(|meta| meta.owners.iter().any(|owner| owner.uid == **uid && self.kind_of(owner).is_none()))
+            first.is_some_and(|meta| {
+                meta.owners.iter().any(|owner| owner.uid == **uid && self.kind_of(owner).is_none())
+            })
         });
         of_unknown.flat_map(|(_, dependents)| dependents.keys()).collect()
     }
@@ -469,18 +521,24 @@ impl View {
     /// All stored objects of a namespace, read from the state: an index is not worth it for the deletion of namespaces.
     pub fn in_namespace(&self, namespace: &str) -> impl Iterator<Item = (ObjectRef, Arc<Entry>)> {
         let kinds = self.kinds.all().filter(|kind| kind.namespaced());
-        kinds.flat_map(|kind| self.entries(kind, namespace).map(move |(key, entry)| ((id_of(kind), key), entry)))
+        kinds.flat_map(|kind| {
+            self.entries(kind, namespace).map(move |(key, entry)| ((id_of(kind), key), entry))
+        })
     }
 
     /// Whether a namespace has no objects.
     pub fn is_empty_namespace(&self, namespace: &str) -> bool {
-        let mut prefixes = self.kinds.all().filter(|kind| kind.namespaced()).map(|kind| kind.key(namespace, ""));
+        let mut prefixes =
+            self.kinds.all().filter(|kind| kind.namespaced()).map(|kind| kind.key(namespace, ""));
         prefixes.all(|prefix| self.snapshot.range(prefix.as_bytes(), None).next().is_none())
     }
 
     /// The pods of the controller with this UID.
     pub fn pods_of(&self, uid: &str) -> impl Iterator<Item = &Arc<Pod>> {
-        self.dependents.get(uid).filter_map(|(_, pod)| pod.as_ref()).filter(|pod| pod.meta.is_controlled_by(uid))
+        self.dependents
+            .get(uid)
+            .filter_map(|(_, pod)| pod.as_ref())
+            .filter(|pod| pod.meta.is_controlled_by(uid))
     }
 
     /// The ReplicaSets of the Deployment with this UID.

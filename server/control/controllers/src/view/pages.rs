@@ -24,31 +24,51 @@ impl View {
 
     fn page_of_events(&self, after: Option<&str>, max: usize) -> Vec<(ObjectRef, Change)> {
         let prefix = EVENT.key_prefix();
-        let changes = self.snapshot.range(prefix.as_bytes(), after.map(str::as_bytes)).filter_map(|entry| {
-            let ((_, key), meta) =
-                (split_storage_key(&entry.key)?, Meta::read_bytes(&entry.value(), entry.mod_revision)?);
-            Some(((id_of(&EVENT), key.clone()), Change::new(&EVENT, key, None, Some(Arc::new(meta)))))
-        });
+        let changes =
+            self.snapshot.range(prefix.as_bytes(), after.map(str::as_bytes)).filter_map(|entry| {
+                let ((_, key), meta) = (
+                    split_storage_key(&entry.key)?,
+                    Meta::read_bytes(&entry.value(), entry.mod_revision)?,
+                );
+                Some((
+                    (id_of(&EVENT), key.clone()),
+                    Change::new(&EVENT, key, None, Some(Arc::new(meta))),
+                ))
+            });
         changes.take(max).collect()
     }
 
     fn page_of_cached(&self, after: Option<&ObjectRef>, max: usize) -> Vec<(ObjectRef, Change)> {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let others = self.metas.range((start, Bound::Unbounded)).filter(|((id, _), _)| *id != id_of(&EVENT)).take(max);
-        let mut page: Vec<_> = others.map(|(object_ref, meta)| (object_ref.clone(), meta)).collect();
+        let others = self
+            .metas
+            .range((start, Bound::Unbounded))
+            .filter(|((id, _), _)| *id != id_of(&EVENT))
+            .take(max);
+        let mut page: Vec<_> =
+            others.map(|(object_ref, meta)| (object_ref.clone(), meta)).collect();
         let before_pods = (id_of(&POD), Key::default());
         let (id, key) = after.map_or(&before_pods, |after| after.max(&before_pods));
         if *id == before_pods.0 {
-            page.extend(self.pods.after(key.clone()).take(max).map(|(key, pod)| ((*id, key), &pod.meta)));
+            page.extend(
+                self.pods.after(key.clone()).take(max).map(|(key, pod)| ((*id, key), &pod.meta)),
+            );
             page.sort_by(|a, b| a.0.cmp(&b.0));
             page.truncate(max);
         }
         let change = |object_ref: &ObjectRef, meta: &Arc<Meta>| {
-            let pod = if object_ref.0 == id_of(&POD) { self.pods.get(&object_ref.1).cloned() } else { None };
+            let pod = if object_ref.0 == id_of(&POD) {
+                self.pods.get(&object_ref.1).cloned()
+            } else {
+                None
+            };
             let object = self.whole.get(object_ref).cloned();
-            let change = Change::new(object_ref.0.kind(), object_ref.1.clone(), None, Some(meta.clone()));
+            let change =
+                Change::new(object_ref.0.kind(), object_ref.1.clone(), None, Some(meta.clone()));
             Change { pods: [None, pod], objects: [None, object], ..change }
         };
-        page.iter().map(|(object_ref, meta)| (object_ref.clone(), change(object_ref, meta))).collect()
+        page.iter()
+            .map(|(object_ref, meta)| (object_ref.clone(), change(object_ref, meta)))
+            .collect()
     }
 }

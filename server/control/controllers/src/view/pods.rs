@@ -56,7 +56,10 @@ impl Pods {
 
     /// The pods of a namespace that have no controller and match a selector.
     pub fn orphans(&self, namespace: &str, selector: &Selector) -> impl Iterator<Item = &Arc<Pod>> {
-        self.namespaces.get(namespace).into_iter().flat_map(|namespace| namespace.orphans.matching(selector))
+        self.namespaces
+            .get(namespace)
+            .into_iter()
+            .flat_map(|namespace| namespace.orphans.matching(selector))
     }
 
     /// The pods of a namespace that match a selector, by name.
@@ -68,7 +71,11 @@ impl Pods {
 
     /// The same in any order. Where each pod has a label of its own, sorting takes longer than finding them.
     pub fn matching_unsorted(&self, namespace: &str, selector: &Selector) -> Vec<&Pod> {
-        let indexes = self.namespaces.get(namespace).into_iter().flat_map(|pods| [&pods.controlled, &pods.orphans]);
+        let indexes = self
+            .namespaces
+            .get(namespace)
+            .into_iter()
+            .flat_map(|pods| [&pods.controlled, &pods.orphans]);
         indexes.flat_map(|index| index.matching(selector)).map(|pod| &**pod).collect()
     }
 
@@ -77,7 +84,9 @@ impl Pods {
         let namespaces = self.namespaces.range::<str, _>((Included(&*key.namespace), Unbounded));
         namespaces.flat_map(move |(namespace, pods)| {
             let start = if *namespace == key.namespace { Excluded(&*key.name) } else { Unbounded };
-            pods.by_name.range::<str, _>((start, Unbounded)).map(move |(name, pod)| (Key::new(namespace, &**name), pod))
+            pods.by_name
+                .range::<str, _>((start, Unbounded))
+                .map(move |(name, pod)| (Key::new(namespace, &**name), pod))
         })
     }
 
@@ -93,7 +102,8 @@ impl Pods {
         let slot = namespace.by_name.entry(key.name.as_str().into());
         let name = slot.key().clone();
         let mut old = None;
-        slot.and_modify(|slot| old = Some(std::mem::replace(slot, pod.clone()))).or_insert_with(|| pod.clone());
+        slot.and_modify(|slot| old = Some(std::mem::replace(slot, pod.clone())))
+            .or_insert_with(|| pod.clone());
         if let Some(old) = &old {
             if old.meta.labels != pod.meta.labels || old.meta.owners != pod.meta.owners {
                 namespace.index_of(old).remove(&name, old);
@@ -134,7 +144,10 @@ mod tests {
         let mut pods = Pods::default();
         for (namespace, name, app) in all {
             let pod = json!({"metadata": {"name": name, "labels": {"app": app}}, "spec": {"nodeName": app}});
-            pods.insert(&Key::new(*namespace, *name), Pod::read(pod.to_string().as_bytes(), 1).unwrap());
+            pods.insert(
+                &Key::new(*namespace, *name),
+                Pod::read(pod.to_string().as_bytes(), 1).unwrap(),
+            );
         }
         pods
     }
@@ -147,8 +160,9 @@ mod tests {
     fn a_removed_pod_leaves_every_index() {
         let mut pods = pods(&[("m", "a", "x"), ("m", "b", "y"), ("m", "c", "x"), ("n", "d", "x")]);
         let x = Selector::from_object(&json!({"matchLabels": {"app": "x"}}));
-        let found =
-            |pods: &Pods| [names(pods.in_namespace("m")), names(pods.orphans("m", &x)), names(pods.on_node("x"))];
+        let found = |pods: &Pods| {
+            [names(pods.in_namespace("m")), names(pods.orphans("m", &x)), names(pods.on_node("x"))]
+        };
         assert_eq!(found(&pods), ["abc", "ac", "acd"]);
         pods.remove(&Key::new("m", "a"));
         pods.remove(&Key::new("n", "d"));
@@ -161,7 +175,10 @@ mod tests {
         let pods = pods(&[("m", "a", "x"), ("m", "b", "x"), ("m", "a", "y"), ("m", "b", "x")]);
         for (app, expected) in [("x", "b"), ("y", "a")] {
             let selector = Selector::from_object(&json!({"matchLabels": {"app": app}}));
-            assert_eq!([names(pods.orphans("m", &selector)), names(pods.on_node(app))], [expected; 2]);
+            assert_eq!(
+                [names(pods.orphans("m", &selector)), names(pods.on_node(app))],
+                [expected; 2]
+            );
         }
         assert_eq!(names(pods.in_namespace("m")), "ab");
     }
@@ -169,7 +186,9 @@ mod tests {
     #[test]
     fn a_listing_goes_on_with_the_first_pod_of_the_next_namespace() {
         let pods = pods(&[("m", "b", ""), ("m", "c", ""), ("n", "a", "")]);
-        for (namespace, name, expected) in [("", "", "bca"), ("m", "b", "ca"), ("mm", "z", "a"), ("n", "a", "")] {
+        for (namespace, name, expected) in
+            [("", "", "bca"), ("m", "b", "ca"), ("mm", "z", "a"), ("n", "a", "")]
+        {
             assert_eq!(names(pods.after(Key::new(namespace, name)).map(|(_, pod)| pod)), expected);
         }
     }

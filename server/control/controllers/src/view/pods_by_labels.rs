@@ -39,7 +39,8 @@ impl PodsByLabels {
         let mut pods = Vec::new();
         for id in self.index.candidates(None, selector).unwrap_or_else(all) {
             let mut group = self.groups.get(&id).map(|(_, pod)| pod).peekable();
-            if group.peek().is_some_and(|pod| selector.matches(|label| pod.meta.labels.get(label))) {
+            if group.peek().is_some_and(|pod| selector.matches(|label| pod.meta.labels.get(label)))
+            {
                 pods.extend(group);
             }
         }

@@ -30,12 +30,16 @@ impl Roles {
 
     /// Whether a role with this metadata is selected.
     pub(crate) fn selects(&self, meta: &Meta) -> bool {
-        self.selectors.values().flatten().any(|selector| selector.matches(|label| meta.labels.get(label)))
+        self.selectors
+            .values()
+            .flatten()
+            .any(|selector| selector.matches(|label| meta.labels.get(label)))
     }
 
     /// Records the latest version of a role, or its deletion.
     pub(super) fn update(&mut self, key: &Key, version: Option<(&Meta, &Entry)>) {
-        let selectors = version.and_then(|(_, entry)| contain(Part::View, || read_selectors(entry)).ok()?);
+        let selectors =
+            version.and_then(|(_, entry)| contain(Part::View, || read_selectors(entry)).ok()?);
         if self.selectors.get(key) != selectors.as_ref() {
             self.selectors.remove(key);
             self.selectors.extend(selectors.map(|selectors| (key.clone(), selectors)));
@@ -52,7 +56,10 @@ impl Roles {
 
 /// The selectors of a role's `aggregationRule`.
 pub(crate) fn role_selectors(role: &ClusterRole) -> impl Iterator<Item = Selector> {
-    role.aggregation_rule().cluster_role_selectors().iter().map(|selector| Selector::from_object(selector.json()))
+    role.aggregation_rule()
+        .cluster_role_selectors()
+        .iter()
+        .map(|selector| Selector::from_object(selector.json()))
 }
 
 fn read_selectors(entry: &Entry) -> Option<Vec<Selector>> {
@@ -75,7 +82,8 @@ impl View {
     /// Scans the snapshot if the selectors have changed. Events that it includes already are applied later, to the same effect.
     pub(super) fn index_selected_roles(&mut self) {
         if self.roles.selected.is_none() {
-            let is_selected = |entry: &Entry| read_meta(entry).is_some_and(|meta| self.roles.selects(&meta));
+            let is_selected =
+                |entry: &Entry| read_meta(entry).is_some_and(|meta| self.roles.selects(&meta));
             let selected = self.entries(&CLUSTER_ROLE, "").filter(|(_, entry)| is_selected(entry));
             self.roles.selected = Some(selected.map(|(key, _)| key).collect());
         }

@@ -15,8 +15,9 @@ impl View {
     pub fn selecting(&self, kind: &'static Kind, meta: &Meta) -> Vec<Key> {
         let Some(index) = self.selectors.get(&id_of(kind)) else { return Vec::new() };
         let names = index.candidates(&meta.namespace, meta.labels.iter()).into_iter();
-        let selects =
-            |key: &Key| self.selector(kind, key).is_some_and(|one| one.matches(|label| meta.labels.get(label)));
+        let selects = |key: &Key| {
+            self.selector(kind, key).is_some_and(|one| one.matches(|label| meta.labels.get(label)))
+        };
         names.map(|name| Key::new(&meta.namespace, name.as_str())).filter(selects).collect()
     }
 
@@ -28,17 +29,22 @@ impl View {
         Some(Cow::Owned(match kind.kind {
             "Deployment" => return Some(Cow::Borrowed(&self.deployments.get(key)?.selector)),
             "ReplicaSet" => return Some(Cow::Borrowed(&self.replica_sets.get(key)?.selector)),
-            "DaemonSet" => Selector::from_object(self.body::<apps::DaemonSet>(key)?.spec().selector().json()),
-            "StatefulSet" => Selector::from_object(self.body::<apps::StatefulSet>(key)?.spec().selector().json()),
+            "DaemonSet" => {
+                Selector::from_object(self.body::<apps::DaemonSet>(key)?.spec().selector().json())
+            }
+            "StatefulSet" => {
+                Selector::from_object(self.body::<apps::StatefulSet>(key)?.spec().selector().json())
+            }
             "Job" => Selector::from_object(self.body::<batch::Job>(key)?.spec().selector().json()),
-            "PodDisruptionBudget" => {
-                Selector::from_object(self.body::<policy::PodDisruptionBudget>(key)?.spec().selector().json())
-            }
-            "ReplicationController" => {
-                Selector::from_map(self.body::<core::ReplicationController>(key)?.spec().selector().json())
-            }
+            "PodDisruptionBudget" => Selector::from_object(
+                self.body::<policy::PodDisruptionBudget>(key)?.spec().selector().json(),
+            ),
+            "ReplicationController" => Selector::from_map(
+                self.body::<core::ReplicationController>(key)?.spec().selector().json(),
+            ),
             "Service" => {
-                let selector = Selector::from_map(self.body::<core::Service>(key)?.spec().selector().json());
+                let selector =
+                    Selector::from_map(self.body::<core::Service>(key)?.spec().selector().json());
                 (!selector.is_empty()).then_some(selector)?
             }
             _ => return None,

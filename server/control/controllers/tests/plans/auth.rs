@@ -12,8 +12,9 @@ use super::{NOW_US, view};
 fn planned(controller: &str, objects: &[(String, Value)]) -> Vec<Value> {
     let controller = ALL.iter().find(|one| one.name == controller).unwrap();
     let (view, now) = (view(objects), Now { wall_us: NOW_US, ..Now::default() });
-    let intents =
-        (controller.at_start)(&view).into_iter().flat_map(|key| (controller.reconcile)(&view, &key, &now).intents);
+    let intents = (controller.at_start)(&view)
+        .into_iter()
+        .flat_map(|key| (controller.reconcile)(&view, &key, &now).intents);
     let shown = |intent| match intent {
         Intent::Patch { patch, .. } => patch,
         Intent::Delete { .. } => json!("delete"),
@@ -30,9 +31,12 @@ fn stored(key: &str, mut object: Value) -> (String, Value) {
 
 #[test]
 fn a_role_has_the_rules_of_those_that_it_selects() {
-    let role = |name: &str, role| stored(&format!("rbac.authorization.k8s.io/clusterroles/{name}"), role);
+    let role =
+        |name: &str, role| stored(&format!("rbac.authorization.k8s.io/clusterroles/{name}"), role);
     let [a, b, c] = ["get", "list", "watch"].map(|verb| json!({"verbs": [verb]}));
-    for (held, expected) in [(json!([a, c]), vec![json!({"rules": [a, b]})]), (json!([b, a]), vec![])] {
+    for (held, expected) in
+        [(json!([a, c]), vec![json!({"rules": [a, b]})]), (json!([b, a]), vec![])]
+    {
         let rule = json!({"clusterRoleSelectors": [{"matchLabels": {"in": "1"}}]});
         let roles = [
             role("sum", json!({"aggregationRule": rule, "rules": held})),
@@ -45,18 +49,27 @@ fn a_role_has_the_rules_of_those_that_it_selects() {
 
 #[test]
 fn a_token_secret_lives_with_its_account() {
-    for (name, uid, expected) in [("a", "", "token"), ("a", "1", "token"), ("a", "2", "delete"), ("b", "", "delete")] {
+    for (name, uid, expected) in
+        [("a", "", "token"), ("a", "1", "token"), ("a", "2", "delete"), ("b", "", "delete")]
+    {
         let annotations = json!({"kubernetes.io/service-account.name": name, "kubernetes.io/service-account.uid": uid});
         let secret = json!({"metadata": {"annotations": annotations}, "type": "kubernetes.io/service-account-token"});
-        let objects =
-            [stored("core/secrets/n/s", secret), stored("core/serviceaccounts/n/a", json!({"metadata": {"uid": "1"}}))];
-        assert_eq!(planned("serviceaccount-token-controller", &objects), [expected], "{name} {uid}");
+        let objects = [
+            stored("core/secrets/n/s", secret),
+            stored("core/serviceaccounts/n/a", json!({"metadata": {"uid": "1"}})),
+        ];
+        assert_eq!(
+            planned("serviceaccount-token-controller", &objects),
+            [expected],
+            "{name} {uid}"
+        );
     }
 }
 
 #[test]
 fn a_bootstrap_token_signs_until_it_expires() {
-    let signature = "eyJhbGciOiJIUzI1NiIsImtpZCI6ImFiY2RlZiJ9..bTeHbksnlLJBm7Vi0Ei2oppeiyS8yaqjp8xiz72--Bs";
+    let signature =
+        "eyJhbGciOiJIUzI1NiIsImtpZCI6ImFiY2RlZiJ9..bTeHbksnlLJBm7Vi0Ei2oppeiyS8yaqjp8xiz72--Bs";
     for (expiration, is_valid) in
         [("", true), ("2999-01-01T00:00:00Z", true), ("2001-01-01T00:00:00Z", false), ("x", false)]
     {
@@ -66,7 +79,8 @@ fn a_bootstrap_token_signs_until_it_expires() {
             ("usage-bootstrap-signing", "true"),
             ("expiration", expiration),
         ];
-        let data: Value = fields.into_iter().map(|(name, value)| (name, STANDARD.encode(value))).collect();
+        let data: Value =
+            fields.into_iter().map(|(name, value)| (name, STANDARD.encode(value))).collect();
         let objects = [
             stored(
                 "core/secrets/kube-system/bootstrap-token-abcdef",

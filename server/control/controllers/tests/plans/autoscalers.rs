@@ -22,15 +22,27 @@ impl Autoscaler {
 
     fn objects(&self) -> Vec<(String, Value)> {
         let object = |resource: &str, name: &str, spec: &Value, status: &Value| {
-            let metadata = json!({"name": name, "namespace": "n", "uid": name, "labels": {"app": "web"}});
-            (format!("{resource}/n/{name}"), json!({"metadata": metadata, "spec": spec, "status": status}))
+            let metadata =
+                json!({"name": name, "namespace": "n", "uid": name, "labels": {"app": "web"}});
+            (
+                format!("{resource}/n/{name}"),
+                json!({"metadata": metadata, "spec": spec, "status": status}),
+            )
         };
-        let pod = json!({"containers": [{"name": "main", "resources": {"requests": {"cpu": "100m"}}}]});
+        let pod =
+            json!({"containers": [{"name": "main", "resources": {"requests": {"cpu": "100m"}}}]});
         let ready = json!({"phase": "Running", "startTime": time::rfc3339(0), "conditions": [{"type": "Ready", "status": "True"}]});
-        let deployment = json!({"replicas": self.replicas, "selector": {"matchLabels": {"app": "web"}}});
-        let mut all: Vec<_> =
-            (0..self.replicas).map(|n| object("core/pods", &format!("web-{n}"), &pod, &ready)).collect();
-        all.push(object("apps/deployments", "web", &deployment, &json!({"replicas": self.replicas})));
+        let deployment =
+            json!({"replicas": self.replicas, "selector": {"matchLabels": {"app": "web"}}});
+        let mut all: Vec<_> = (0..self.replicas)
+            .map(|n| object("core/pods", &format!("web-{n}"), &pod, &ready))
+            .collect();
+        all.push(object(
+            "apps/deployments",
+            "web",
+            &deployment,
+            &json!({"replicas": self.replicas}),
+        ));
         all.push(object("autoscaling/horizontalpodautoscalers", "web", &self.spec, &json!({})));
         all
     }
@@ -91,23 +103,41 @@ fn each_type_of_metric_is_read_from_its_api() {
     let custom = |rest: &str| format!("/apis/custom.metrics.k8s.io/v1beta1/namespaces/n/{rest}");
     check(cpu(), resources, &["75m"; 4]);
     let container = json!({"name": "cpu", "container": "main", "target": {"averageValue": "20m"}});
-    check(json!({"type": "ContainerResource", "containerResource": container}), resources, &["30m"; 4]);
+    check(
+        json!({"type": "ContainerResource", "containerResource": container}),
+        resources,
+        &["30m"; 4],
+    );
     let pods = json!({"metric": {"name": "rps"}, "target": {"averageValue": "10"}});
     check(json!({"type": "Pods", "pods": pods}), &custom("pods/*/rps?"), &["15"; 4]);
     let ingress = json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "name": "shop"});
-    let object = json!({"describedObject": ingress, "metric": {"name": "rps"}, "target": {"value": "2k"}});
-    check(json!({"type": "Object", "object": object}), &custom("ingresses.networking.k8s.io/shop/rps?"), &["3k"]);
+    let object =
+        json!({"describedObject": ingress, "metric": {"name": "rps"}, "target": {"value": "2k"}});
+    check(
+        json!({"type": "Object", "object": object}),
+        &custom("ingresses.networking.k8s.io/shop/rps?"),
+        &["3k"],
+    );
     check(queue(), "/apis/external.metrics.k8s.io/v1beta1/namespaces/n/queue?", &["2", "4"]);
 }
 
 #[test]
 fn custom_metrics_are_read_in_the_version_that_is_registered() {
     let pods = json!({"type": "Pods", "pods": {"metric": {"name": "rps"}, "target": {"averageValue": "10"}}});
-    let (autoscaler, name) = (Autoscaler::new(&[pods], Value::Null), "v1beta2.custom.metrics.k8s.io");
+    let (autoscaler, name) =
+        (Autoscaler::new(&[pods], Value::Null), "v1beta2.custom.metrics.k8s.io");
     let mut objects = autoscaler.objects();
-    objects.push((format!("apiregistration.k8s.io/apiservices/{name}"), json!({"metadata": {"name": name}})));
-    let reads = plan("horizontal-pod-autoscaler", &view(&objects), &Key::new("n", "web"), &autoscaler.now).intents;
-    assert!(matches!(&reads[..], [Intent::Get { path }] if path.contains("/v1beta2/")), "{reads:?}");
+    objects.push((
+        format!("apiregistration.k8s.io/apiservices/{name}"),
+        json!({"metadata": {"name": name}}),
+    ));
+    let reads =
+        plan("horizontal-pod-autoscaler", &view(&objects), &Key::new("n", "web"), &autoscaler.now)
+            .intents;
+    assert!(
+        matches!(&reads[..], [Intent::Get { path }] if path.contains("/v1beta2/")),
+        "{reads:?}"
+    );
 }
 
 #[test]
@@ -119,13 +149,19 @@ fn cycle_without_a_measurement_clears_the_old_metrics() {
         let mut objects = autoscaler.objects();
         objects.last_mut().unwrap().1["status"] = json!({"currentMetrics": [{"type": "Resource"}]});
         if has_rival {
-            let rival =
-                json!({"metadata": {"name": "rival", "namespace": "n", "uid": "rival"}, "spec": autoscaler.spec});
+            let rival = json!({"metadata": {"name": "rival", "namespace": "n", "uid": "rival"}, "spec": autoscaler.spec});
             objects.push(("autoscaling/horizontalpodautoscalers/n/rival".to_owned(), rival));
         }
-        let intents =
-            plan("horizontal-pod-autoscaler", &view(&objects), &Key::new("n", "web"), &autoscaler.now).intents;
-        let [events @ .., Intent::PatchStatus { patch, .. }] = &intents[..] else { panic!("{intents:?}") };
+        let intents = plan(
+            "horizontal-pod-autoscaler",
+            &view(&objects),
+            &Key::new("n", "web"),
+            &autoscaler.now,
+        )
+        .intents;
+        let [events @ .., Intent::PatchStatus { patch, .. }] = &intents[..] else {
+            panic!("{intents:?}")
+        };
         assert_eq!(patch["status"].get("currentMetrics"), Some(&Value::Null));
         assert_eq!(events.len(), warnings.len(), "{events:?}");
         for (event, reason) in events.iter().zip(warnings) {
@@ -145,24 +181,45 @@ fn doubt_argues_against_a_change() {
         ("a failed metric does not bar growth", &[cpu(), queue()], &["75m"; 4], 6),
         ("at most twice as many", &[cpu()], &["900m"; 4], 8),
     ] {
-        assert_eq!(Autoscaler::new(metrics, without_window()).cycle(0, "/pods", usage), expected, "{why}");
+        assert_eq!(
+            Autoscaler::new(metrics, without_window()).cycle(0, "/pods", usage),
+            expected,
+            "{why}"
+        );
     }
-    assert_eq!(Autoscaler::new(&[cpu()], json!({"scaleUp": {"tolerance": "0.05"}})).cycle(0, "", &["54m"; 4]), 5);
+    assert_eq!(
+        Autoscaler::new(&[cpu()], json!({"scaleUp": {"tolerance": "0.05"}})).cycle(
+            0,
+            "",
+            &["54m"; 4]
+        ),
+        5
+    );
 }
 
 #[test]
 fn workload_shrinks_after_the_stabilization_window() {
     let mut autoscaler = Autoscaler::new(&[queue()], Value::Null);
     let cycles = [(0, "1"), (200, "3"), (110, "1"), (200, "1")];
-    assert_eq!(cycles.map(|(after_s, value)| autoscaler.cycle(after_s, "", &[value])), [4, 4, 3, 1]);
+    assert_eq!(
+        cycles.map(|(after_s, value)| autoscaler.cycle(after_s, "", &[value])),
+        [4, 4, 3, 1]
+    );
 }
 
 #[test]
 fn policies_limit_the_growth_in_a_period() {
-    let policy = |kind: &str, value: i64| json!({"type": kind, "value": value, "periodSeconds": 60});
-    for (select, expected) in [("Max", [8, 8, 16, 20]), ("Min", [6, 6, 8, 10]), ("Disabled", [4; 4])] {
+    let policy =
+        |kind: &str, value: i64| json!({"type": kind, "value": value, "periodSeconds": 60});
+    for (select, expected) in
+        [("Max", [8, 8, 16, 20]), ("Min", [6, 6, 8, 10]), ("Disabled", [4; 4])]
+    {
         let rules = json!({"selectPolicy": select, "policies": [policy("Pods", 2), policy("Percent", 100)]});
         let mut autoscaler = Autoscaler::new(&[queue()], json!({"scaleUp": rules}));
-        assert_eq!([0, 30, 30, 60].map(|after_s| autoscaler.cycle(after_s, "", &["99"])), expected, "{select}");
+        assert_eq!(
+            [0, 30, 30, 60].map(|after_s| autoscaler.cycle(after_s, "", &["99"])),
+            expected,
+            "{select}"
+        );
     }
 }

@@ -41,7 +41,10 @@ fn pod(text: &str) -> (String, Value) {
 
 fn set(name: &str, replicas: i64, owners: Value) -> (String, Value) {
     let metadata = json!({"name": name, "namespace": "n", "uid": name, "ownerReferences": owners});
-    (format!("apps/replicasets/n/{name}"), json!({"metadata": metadata, "spec": {"replicas": replicas}}))
+    (
+        format!("apps/replicasets/n/{name}"),
+        json!({"metadata": metadata, "spec": {"replicas": replicas}}),
+    )
 }
 
 fn planned(objects: &[(String, Value)], now: &Now) -> Plan {
@@ -73,7 +76,8 @@ fn as_many_may_go_as_are_more_than_needed() {
     // Allowed, healthy, desired, expected.
     let check = |spec: Value, pods: &[&str], expected: [i64; 4]| {
         let deployment = json!({"metadata": {"name": "d", "namespace": "n", "uid": "d"}, "spec": {"replicas": 10}});
-        let mut all = vec![budget(&spec, &json!({})), ("apps/deployments/n/d".to_owned(), deployment)];
+        let mut all =
+            vec![budget(&spec, &json!({})), ("apps/deployments/n/d".to_owned(), deployment)];
         all.extend([
             set("r", 4, json!([])),
             set("old", 3, owner("Deployment", "d")),
@@ -82,11 +86,21 @@ fn as_many_may_go_as_are_more_than_needed() {
         all.extend(pods.iter().map(|text| pod(text)));
         let status = status(&planned(&all, &now()));
         let fields = ["disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods"];
-        assert_eq!(fields.map(|field| status[field].as_i64().unwrap()), expected, "{spec} {pods:?}");
-        let (reason, is_allowed) =
-            if expected[0] > 0 { ("SufficientPods", "True") } else { ("InsufficientPods", "False") };
+        assert_eq!(
+            fields.map(|field| status[field].as_i64().unwrap()),
+            expected,
+            "{spec} {pods:?}"
+        );
+        let (reason, is_allowed) = if expected[0] > 0 {
+            ("SufficientPods", "True")
+        } else {
+            ("InsufficientPods", "False")
+        };
         let condition = &status["conditions"][0];
-        assert_eq!((&condition["reason"], &condition["status"]), (&json!(reason), &json!(is_allowed)));
+        assert_eq!(
+            (&condition["reason"], &condition["status"]),
+            (&json!(reason), &json!(is_allowed))
+        );
         assert_eq!(status["observedGeneration"], 3);
     };
     check(json!({"minAvailable": 2}), &["r1", "r2", "r3"], [1, 3, 2, 3]);
@@ -107,11 +121,17 @@ fn as_many_may_go_as_are_more_than_needed() {
 fn what_cannot_be_judged_is_not_allowed() {
     let mut daemon = pod("r1");
     daemon.1["metadata"]["ownerReferences"] = owner("DaemonSet", "d");
-    let plan = planned(&[budget(&json!({"maxUnavailable": 1}), &json!({"disruptionsAllowed": 5})), daemon], &now());
+    let plan = planned(
+        &[budget(&json!({"maxUnavailable": 1}), &json!({"disruptionsAllowed": 5})), daemon],
+        &now(),
+    );
     let status = status(&plan);
     assert_eq!(status["disruptionsAllowed"], 0);
     assert_eq!(status["conditions"][0]["reason"], "SyncFailed");
-    assert_eq!(status["conditions"][0]["message"], "daemonsets.apps does not implement the scale subresource");
+    assert_eq!(
+        status["conditions"][0]["message"],
+        "daemonsets.apps does not implement the scale subresource"
+    );
     assert_eq!(reasons(&plan), ["CalculateExpectedPodCountFailed"]);
     let plan = planned(&[budget(&json!({"maxUnavailable": 1}), &json!({})), pod("gone1")], &now());
     assert_eq!(reasons(&plan), ["CalculateExpectedPodCountFailed"]);
@@ -135,11 +155,14 @@ fn a_pod_that_is_about_to_go_counts_no_more() {
         let since = time::rfc3339(NOW_US - since_s * 1_000_000);
         let told = json!({"disruptedPods": {"r1": since, "gone": since}});
         let all = [budget(&json!({"minAvailable": 1}), &told), pod(text), pod("r2")];
-        let plan =
-            planned(&all, &Now { steady_us: since_s * 1_000_000, memory: planned(&all, &now()).memory, ..now() });
+        let plan = planned(
+            &all,
+            &Now { steady_us: since_s * 1_000_000, memory: planned(&all, &now()).memory, ..now() },
+        );
         let status = status(&plan);
         let again_s = plan.again_at_us.map(|at| (at - NOW_US) / 1_000_000);
-        let found = (status["currentHealthy"].as_i64().unwrap(), status["disruptedPods"].clone(), again_s);
+        let found =
+            (status["currentHealthy"].as_i64().unwrap(), status["disruptedPods"].clone(), again_s);
         assert_eq!(found, expected, "{text} since {since_s} s");
         assert_eq!(reasons(&plan) == ["NotDeleted"], since_s > 120 && text == "r1");
     };
@@ -156,8 +179,12 @@ fn a_new_pod_with_the_name_of_an_evicted_one_counts() {
     let told = json!({"disruptedPods": {"r1": since}});
     let mut next = pod("r1");
     next.1["metadata"]["creationTimestamp"] = time::rfc3339(NOW_US - 10_000_000).into();
-    let status = status(&planned(&[budget(&json!({"minAvailable": 1}), &told), next, pod("r2")], &now()));
-    assert_eq!((&status["currentHealthy"], &status["disruptedPods"]), (&json!(2), &json!({"r1": null})));
+    let status =
+        status(&planned(&[budget(&json!({"minAvailable": 1}), &told), next, pod("r2")], &now()));
+    assert_eq!(
+        (&status["currentHealthy"], &status["disruptedPods"]),
+        (&json!(2), &json!({"r1": null}))
+    );
 }
 
 #[test]

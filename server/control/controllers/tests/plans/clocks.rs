@@ -35,7 +35,10 @@ impl Manager {
 
     /// The intents of a controller, some seconds after the start of the epoch. They are not carried out.
     fn plan(&mut self, controller: &str, at_s: i64) -> Vec<Intent> {
-        let moment = Moment { wall_us: (START_S + self.jumped_s + at_s) * SECOND_US, steady_us: at_s * SECOND_US };
+        let moment = Moment {
+            wall_us: (START_S + self.jumped_s + at_s) * SECOND_US,
+            steady_us: at_s * SECOND_US,
+        };
         let mut plans = Vec::new();
         while let Some(pending) = self.driver.runner.next(moment) {
             if self.takes_writes && matches!(pending.plan.intents[..], [Intent::ProbeStore]) {
@@ -47,7 +50,12 @@ impl Manager {
             }
         }
         for pending in &plans {
-            self.driver.runner.done(pending.row, pending.key.clone(), PlanResult::default(), moment.steady_us);
+            self.driver.runner.done(
+                pending.row,
+                pending.key.clone(),
+                PlanResult::default(),
+                moment.steady_us,
+            );
         }
         plans
             .into_iter()
@@ -190,9 +198,12 @@ fn restarted_master_takes_over_ages_of_equal_conditions() {
 
         let mut own_pod = pod(300);
         own_pod["metadata"]["uid"] = uid.into();
-        let node = json!({"metadata": {"name": "n1", "uid": "n1"}, "spec": {"taints": unreachable()}});
+        let node =
+            json!({"metadata": {"name": "n1", "uid": "n1"}, "spec": {"taints": unreachable()}});
         let mut view = View::default();
-        for (key, object) in [("/registry/core/nodes/n1", node), ("/registry/core/pods/default/p", own_pod)] {
+        for (key, object) in
+            [("/registry/core/nodes/n1", node), ("/registry/core/pods/default/p", own_pod)]
+        {
             view.apply(&tests_solo::event(key, object.to_string().into_bytes(), 1, false));
         }
         let mut timers = Timers::new(ALL.to_vec());

@@ -26,8 +26,7 @@ fn set(image: &str, spec: &Value) -> (String, Value) {
 }
 
 fn owned(object: &mut Value) {
-    object["metadata"]["ownerReferences"] =
-        json!([{"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "d", "uid": "d", "controller": true}]);
+    object["metadata"]["ownerReferences"] = json!([{"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "d", "uid": "d", "controller": true}]);
 }
 
 /// The revision of an image, whose hash it is.
@@ -51,7 +50,8 @@ fn node(text: &str) -> (String, Value) {
         "x" => Some("NoExecute"),
         _ => None,
     };
-    let taints: Vec<Value> = effect.into_iter().map(|effect| json!({"key": "a", "effect": effect})).collect();
+    let taints: Vec<Value> =
+        effect.into_iter().map(|effect| json!({"key": "a", "effect": effect})).collect();
     let object = json!({"metadata": {"name": name, "uid": name}, "spec": {"taints": taints}});
     (format!("core/nodes/{name}"), object)
 }
@@ -69,7 +69,8 @@ fn pod(text: &str) -> (String, Value) {
     };
     let field = json!({"key": "metadata.name", "operator": "In", "values": [node]});
     let required = json!({"nodeSelectorTerms": [{"matchFields": [field]}]});
-    let affinity = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}});
+    let affinity =
+        json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}});
     let mut object = json!({
         "metadata": {"name": name, "namespace": "n", "uid": name, "labels": {"app": "d", "controller-revision-hash": image}},
         "spec": {"affinity": affinity},
@@ -105,9 +106,9 @@ fn now() -> Now {
 fn steps(plan: &Plan) -> Vec<String> {
     let step = |intent: &Intent| match intent {
         Intent::Create { object, .. } => {
-            let required =
-                &object["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
-            let node = required["nodeSelectorTerms"][0]["matchFields"][0]["values"][0].as_str().unwrap();
+            let required = &object["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
+            let node =
+                required["nodeSelectorTerms"][0]["matchFields"][0]["values"][0].as_str().unwrap();
             let image = object["metadata"]["labels"]["controller-revision-hash"].as_str().unwrap();
             Some(format!("+{}{image}", node.trim_start_matches('n')))
         }
@@ -150,9 +151,13 @@ fn nodes_are_chosen_by_the_template() {
 fn a_failed_pod_is_replaced_ever_more_slowly() {
     let all = objects(set("b", &json!({})), &["1"], &["1bx"]);
     let mut now = now();
-    for (at_s, expected, again_s) in
-        [(0, true, None), (0, false, Some(1)), (1, true, None), (2, false, Some(1)), (3, true, None)]
-    {
+    for (at_s, expected, again_s) in [
+        (0, true, None),
+        (0, false, Some(1)),
+        (1, true, None),
+        (2, false, Some(1)),
+        (3, true, None),
+    ] {
         now.steady_us = at_s * 1_000_000;
         let plan = planned(&all, &now);
         assert_eq!(steps(&plan) == ["-1bx"], expected, "after {at_s} s: {plan:?}");
@@ -206,7 +211,10 @@ fn a_pod_of_an_equal_revision_is_not_old() {
 
 #[test]
 fn the_status_counts_nodes() {
-    let plan = planned(&objects(set("b", &json!({})), &["1", "2", "3", "4x", "5!"], &["1b", "2a?", "5b"]), &now());
+    let plan = planned(
+        &objects(set("b", &json!({})), &["1", "2", "3", "4x", "5!"], &["1b", "2a?", "5b"]),
+        &now(),
+    );
     let status = plan.intents.iter().find_map(|intent| match intent {
         Intent::PatchStatus { patch, .. } => Some(patch["status"].clone()),
         _ => None,

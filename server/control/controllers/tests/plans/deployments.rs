@@ -35,7 +35,8 @@ fn set(image: &str, replicas: i64, desired: i64, annotations: Value) -> (String,
         "spec": {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template},
     });
     for (name, value) in annotations.as_object().into_iter().flatten() {
-        object["metadata"]["annotations"][format!("deployment.kubernetes.io/{name}")] = value.clone();
+        object["metadata"]["annotations"][format!("deployment.kubernetes.io/{name}")] =
+            value.clone();
     }
     (format!("apps/replicasets/n/{image}"), object)
 }
@@ -48,7 +49,9 @@ fn planned(objects: &[(String, Value)]) -> Vec<Intent> {
 fn sizes(objects: &[(String, Value)]) -> Vec<String> {
     let sized = |intent: &Intent| match intent {
         Intent::Create { object, .. } => Some(format!("new {}", object["spec"]["replicas"])),
-        Intent::Patch { target, patch, .. } => Some(format!("{} {}", target.name, patch["spec"].get("replicas")?)),
+        Intent::Patch { target, patch, .. } => {
+            Some(format!("{} {}", target.name, patch["spec"].get("replicas")?))
+        }
         _ => None,
     };
     planned(objects).iter().filter_map(sized).collect()
@@ -58,7 +61,9 @@ fn sizes(objects: &[(String, Value)]) -> Vec<String> {
 fn a_new_replica_set_begins_with_the_pods_that_it_should_have() {
     let none = || json!({});
     let recreate = || json!({"strategy": {"type": "Recreate"}});
-    let check = |objects: &[(String, Value)], expected: &[&str]| assert_eq!(sizes(objects), expected, "{objects:?}");
+    let check = |objects: &[(String, Value)], expected: &[&str]| {
+        assert_eq!(sizes(objects), expected, "{objects:?}")
+    };
     check(&[deployment(3, "a", none())], &["new 3"]);
     check(&[deployment(0, "a", none())], &["new 0"]);
     check(&[deployment(3, "a", json!({"paused": true}))], &[]);
@@ -78,15 +83,22 @@ fn a_template_without_labels_finds_its_replica_set() {
     own.1["metadata"]["labels"] = labels.clone();
     own.1["spec"]["template"]["metadata"]["labels"] = labels.clone();
     own.1["spec"]["selector"]["matchLabels"] = labels;
-    assert_eq!(sizes(&[deployment(3, "a", json!({"selector": selector, "template": bare})), own]), [""; 0]);
+    assert_eq!(
+        sizes(&[deployment(3, "a", json!({"selector": selector, "template": bare})), own]),
+        [""; 0]
+    );
 }
 
 #[test]
 fn a_new_size_is_spread_over_what_is_there_before_anything_rolls() {
     let none = || json!({});
-    let check = |objects: &[(String, Value)], expected: &[&str]| assert_eq!(sizes(objects), expected, "{objects:?}");
+    let check = |objects: &[(String, Value)], expected: &[&str]| {
+        assert_eq!(sizes(objects), expected, "{objects:?}")
+    };
     let halves = |desired| [set("a", 6, desired, none()), set("b", 5, desired, none())];
-    let with = |deployment: (String, Value), sets: [(String, Value); 2]| [vec![deployment], sets.to_vec()].concat();
+    let with = |deployment: (String, Value), sets: [(String, Value); 2]| {
+        [vec![deployment], sets.to_vec()].concat()
+    };
     check(&with(deployment(20, "b", none()), halves(10)), &["a 11", "b 10"]);
     check(&with(deployment(20, "b", json!({"paused": true})), halves(10)), &["a 11", "b 10"]);
     // A third template has come with the new size.
@@ -96,17 +108,26 @@ fn a_new_size_is_spread_over_what_is_there_before_anything_rolls() {
 
 #[test]
 fn pause_keeps_the_bounds_of_a_lone_replica_set() {
-    let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 2, "maxUnavailable": 0}});
+    let strategy =
+        json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 2, "maxUnavailable": 0}});
     let paused = deployment(3, "a", json!({"paused": true, "strategy": strategy}));
     for (size, desired, expected) in [(3, 3, &[][..]), (3, 4, &["a 3"][..]), (2, 3, &["a 3"][..])] {
-        assert_eq!(sizes(&[paused.clone(), set("a", size, desired, json!({}))]), expected, "{size} of {desired}");
+        assert_eq!(
+            sizes(&[paused.clone(), set("a", size, desired, json!({}))]),
+            expected,
+            "{size} of {desired}"
+        );
     }
 }
 
 #[test]
 fn a_new_replica_set_is_told_of_with_its_size() {
     let found = planned(&[deployment(3, "a", json!({}))]);
-    let [Intent::Create { object, .. }, Intent::Event { message, .. }, Intent::PatchStatus { patch, .. }] = &found[..]
+    let [
+        Intent::Create { object, .. },
+        Intent::Event { message, .. },
+        Intent::PatchStatus { patch, .. },
+    ] = &found[..]
     else {
         panic!("{found:?}")
     };
@@ -129,7 +150,9 @@ fn a_replica_set_that_is_rolled_back_to_remembers_its_revisions() {
         let b = set("b", 3, 3, json!({"revision": "7"}));
         let found = planned(&[deployment(3, "a", json!({})), a, b]);
         let annotations = found.iter().find_map(|intent| match intent {
-            Intent::Patch { target, patch, .. } if target.name == "a" => Some(&patch["metadata"]["annotations"]),
+            Intent::Patch { target, patch, .. } if target.name == "a" => {
+                Some(&patch["metadata"]["annotations"])
+            }
             _ => None,
         });
         let annotations = annotations.expect("a is the newest");
@@ -146,10 +169,15 @@ fn a_replica_set_is_taken_in_before_anything_is_decided_and_keeps_its_other_owne
     let found = planned(&[deployment(3, "b", json!({})), orphan]);
     let [Intent::Patch { target, patch, .. }] = &found[..] else { panic!("{found:?}") };
     let owners = patch["metadata"]["ownerReferences"].as_array().unwrap();
-    assert_eq!((&*target.name, owners.len(), &owners[0], &owners[1]["uid"]), ("a", 2, &other, &json!("d")));
+    assert_eq!(
+        (&*target.name, owners.len(), &owners[0], &owners[1]["uid"]),
+        ("a", 2, &other, &json!("d"))
+    );
     // One that matches no longer is let go.
     let mut stray = set("a", 3, 3, json!({}));
     stray.1["metadata"]["labels"] = json!({"app": "other"});
     let found = planned(&[deployment(3, "b", json!({})), stray]);
-    assert!(matches!(&found[..], [Intent::Patch { patch, .. }] if patch["metadata"]["ownerReferences"] == json!([])));
+    assert!(
+        matches!(&found[..], [Intent::Patch { patch, .. }] if patch["metadata"]["ownerReferences"] == json!([]))
+    );
 }

@@ -19,7 +19,12 @@ impl RunnerDriver {
     /// Applies a change of an object. `key` is its storage key without `/registry/`.
     pub fn apply(&mut self, key: &str, object: &Value) {
         self.revision += 1;
-        let event = event(&format!("/registry/{key}"), object.to_string().into_bytes(), self.revision, false);
+        let event = event(
+            &format!("/registry/{key}"),
+            object.to_string().into_bytes(),
+            self.revision,
+            false,
+        );
         self.runner.on_event(&event);
     }
 }

@@ -10,14 +10,22 @@ const BYTES_MAX: usize = 8 << 20;
 
 fn workload(place: &str, kind: &str, template: &Value, mut spec: Value) -> Vec<(String, Value)> {
     (spec["selector"], spec["template"]) = (json!({"matchLabels": {"a": "b"}}), template.clone());
-    let owner = json!({"apiVersion": "apps/v1", "kind": kind, "name": "w", "uid": "w", "controller": true});
+    let owner =
+        json!({"apiVersion": "apps/v1", "kind": kind, "name": "w", "uid": "w", "controller": true});
     let revision = json!({
         "metadata": {"namespace": "n", "name": "r", "labels": {"a": "b"}, "ownerReferences": [owner]},
         "data": {"spec": {"template": template}}, "revision": i64::MAX,
     });
-    let nodes = (0..300).map(|name| (format!("core/nodes/{name}"), json!({"metadata": {"name": name.to_string()}})));
+    let nodes = (0..300).map(|name| {
+        (format!("core/nodes/{name}"), json!({"metadata": {"name": name.to_string()}}))
+    });
     let workload = json!({"metadata": {"namespace": "n", "name": "w", "uid": "w"}, "spec": spec});
-    nodes.chain([(format!("{place}/n/w"), workload), ("apps/controllerrevisions/n/r".to_owned(), revision)]).collect()
+    nodes
+        .chain([
+            (format!("{place}/n/w"), workload),
+            ("apps/controllerrevisions/n/r".to_owned(), revision),
+        ])
+        .collect()
 }
 
 fn template(variables: usize) -> Value {
@@ -34,8 +42,10 @@ fn size(controller: &str, objects: &[(String, Value)]) -> (usize, usize) {
 
 #[test]
 fn large_template_makes_few_pods_at_a_time() {
-    let spec = json!({"replicas": i32::MAX, "parallelism": i32::MAX, "podManagementPolicy": "Parallel"});
-    let indexed = json!({"parallelism": 100_000, "completions": i32::MAX, "completionMode": "Indexed"});
+    let spec =
+        json!({"replicas": i32::MAX, "parallelism": i32::MAX, "podManagementPolicy": "Parallel"});
+    let indexed =
+        json!({"parallelism": 100_000, "completions": i32::MAX, "completionMode": "Indexed"});
     for (controller, place, kind, spec, burst) in [
         ("replicaset-controller", "apps/replicasets", "ReplicaSet", &spec, 500),
         ("statefulset-controller", "apps/statefulsets", "StatefulSet", &spec, 500),
@@ -43,7 +53,11 @@ fn large_template_makes_few_pods_at_a_time() {
         ("job-controller", "batch/jobs", "Job", &spec, 500),
         ("job-controller", "batch/jobs", "Job", &indexed, 500),
     ] {
-        assert_eq!(size(controller, &workload(place, kind, &template(10), spec.clone())).0, burst, "{kind}");
+        assert_eq!(
+            size(controller, &workload(place, kind, &template(10), spec.clone())).0,
+            burst,
+            "{kind}"
+        );
         let (pods, bytes) = size(controller, &workload(place, kind, &template(5000), spec.clone()));
         assert!(pods > 0 && bytes < BYTES_MAX, "{kind}: {pods} pods in {bytes} bytes");
     }
@@ -51,16 +65,25 @@ fn large_template_makes_few_pods_at_a_time() {
 
 #[test]
 fn many_claim_templates_make_few_claims_at_a_time() {
-    let claims: Value = (0..3000).map(|name| json!({"metadata": {"name": format!("c{name}")}, "spec": {}})).collect();
-    let spec = json!({"replicas": 500, "podManagementPolicy": "Parallel", "volumeClaimTemplates": claims});
-    let (claims, bytes) =
-        size("statefulset-controller", &workload("apps/statefulsets", "StatefulSet", &template(0), spec));
-    assert!((3000..20_000).contains(&claims) && bytes < BYTES_MAX, "{claims} claims in {bytes} bytes");
+    let claims: Value = (0..3000)
+        .map(|name| json!({"metadata": {"name": format!("c{name}")}, "spec": {}}))
+        .collect();
+    let spec =
+        json!({"replicas": 500, "podManagementPolicy": "Parallel", "volumeClaimTemplates": claims});
+    let (claims, bytes) = size(
+        "statefulset-controller",
+        &workload("apps/statefulsets", "StatefulSet", &template(0), spec),
+    );
+    assert!(
+        (3000..20_000).contains(&claims) && bytes < BYTES_MAX,
+        "{claims} claims in {bytes} bytes"
+    );
 }
 
 #[test]
 fn deployment_takes_any_percentage_and_annotation() {
-    let strategy = json!({"rollingUpdate": {"maxSurge": "9223372036854775807%", "maxUnavailable": 0}});
+    let strategy =
+        json!({"rollingUpdate": {"maxSurge": "9223372036854775807%", "maxUnavailable": 0}});
     for revision in [i64::MAX.to_string(), "1".repeat(3000)] {
         let mut objects = workload(
             "apps/deployments",
@@ -68,13 +91,13 @@ fn deployment_takes_any_percentage_and_annotation() {
             &template(0),
             json!({"replicas": i32::MAX, "strategy": strategy}),
         );
-        for (name, variables, revision) in [("new", 0, revision), ("old", 1, i64::MAX.to_string())] {
+        for (name, variables, revision) in [("new", 0, revision), ("old", 1, i64::MAX.to_string())]
+        {
             let annotations = json!({
                 "deployment.kubernetes.io/revision": revision, "deployment.kubernetes.io/desired-replicas": "1",
                 "deployment.kubernetes.io/max-replicas": "1",
             });
-            let owner =
-                json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "w", "uid": "w", "controller": true});
+            let owner = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "w", "uid": "w", "controller": true});
             let set = json!({
                 "metadata": {"namespace": "n", "name": name, "uid": name, "labels": {"a": "b"}, "annotations": annotations, "ownerReferences": [owner]},
                 "spec": {"replicas": i32::MAX, "template": template(variables)},

@@ -44,18 +44,26 @@ fn maps(all: &[&str]) -> Vec<(String, Value)> {
 /// An intent in a few words.
 fn shown(intent: &Intent) -> String {
     match intent {
-        Intent::Delete { target, deletion } => format!("{} goes {}", target.name, deletion.propagation.unwrap_or("")),
+        Intent::Delete { target, deletion } => {
+            format!("{} goes {}", target.name, deletion.propagation.unwrap_or(""))
+        }
         Intent::Patch { target, patch, at: Some(_) } => {
             let metadata = &patch["metadata"];
             let owners = metadata["ownerReferences"].as_array().map(|owners| {
-                owners.iter().map(|owner| owner["name"].as_str().unwrap_or_default()).collect::<Vec<_>>().join(" ")
+                owners
+                    .iter()
+                    .map(|owner| owner["name"].as_str().unwrap_or_default())
+                    .collect::<Vec<_>>()
+                    .join(" ")
             });
             match owners {
                 Some(owners) => format!("{} keeps {owners}", target.name).trim_end().to_owned(),
                 None => format!("{} is free {}", target.name, metadata["finalizers"]),
             }
         }
-        Intent::Event { regarding, reason, message, .. } => format!("{} {reason} {message}", regarding.name),
+        Intent::Event { regarding, reason, message, .. } => {
+            format!("{} {reason} {message}", regarding.name)
+        }
         other => format!("{other:?}"),
     }
 }
@@ -66,7 +74,9 @@ fn collected(objects: &[(String, Value)]) -> Vec<String> {
 
 #[test]
 fn objects_go_stay_and_wait_as_kubernetes_has_it() {
-    let check = |objects: &[&str], expected: &[&str]| assert_eq!(collected(&maps(objects)), expected, "{objects:?}");
+    let check = |objects: &[&str], expected: &[&str]| {
+        assert_eq!(collected(&maps(objects)), expected, "{objects:?}")
+    };
     check(&["a", "b a", "c a b"], &[]);
     check(&["b gone"], &["b goes Background"]);
     check(&["b gone lost"], &["b goes Background"]);
@@ -88,7 +98,9 @@ fn objects_go_stay_and_wait_as_kubernetes_has_it() {
 
 #[test]
 fn a_circle_of_owners_that_wait_for_each_other_ends() {
-    let check = |objects: &[&str], expected: &[&str]| assert_eq!(collected(&maps(objects)), expected, "{objects:?}");
+    let check = |objects: &[&str], expected: &[&str]| {
+        assert_eq!(collected(&maps(objects)), expected, "{objects:?}")
+    };
     check(&["a! c", "b a", "c b"], &["b goes Foreground"]);
     check(&["a! c", "b! a", "c b"], &["c goes Foreground"]);
     check(&["a! c", "b! a", "c! b"], &["a is free []", "b is free []", "c is free []"]);
@@ -102,20 +114,32 @@ fn an_owner_of_another_kind_uid_or_namespace_is_none() {
     let mut other = owner("a");
     other["uid"] = "another".into();
     let a = object("configmaps", "n", "a", &[]);
-    assert_eq!(collected(&[a.clone(), object("configmaps", "n", "b", &[other])]), ["b goes Background"]);
+    assert_eq!(
+        collected(&[a.clone(), object("configmaps", "n", "b", &[other])]),
+        ["b goes Background"]
+    );
     let elsewhere = [a, object("configmaps", "m", "b", &[owner("a")])];
     assert_eq!(collected(&elsewhere), ["b goes Background"]);
     // Whether these live cannot be told: neither the object nor its references change.
-    for (api_version, kind) in [("example.com/v1", "ConfigMap"), ("v1", "Binding"), ("policy/v1", "Eviction")] {
+    for (api_version, kind) in
+        [("example.com/v1", "ConfigMap"), ("v1", "Binding"), ("policy/v1", "Eviction")]
+    {
         let mut unknown = owner("a");
         (unknown["apiVersion"], unknown["kind"]) = (api_version.into(), kind.into());
-        assert_eq!(collected(&[object("configmaps", "n", "b", &[unknown, owner("gone")])]), [""; 0], "{kind}");
+        assert_eq!(
+            collected(&[object("configmaps", "n", "b", &[unknown, owner("gone")])]),
+            [""; 0],
+            "{kind}"
+        );
     }
     assert_eq!(collected(&[object("nodes", "", "b", &[owner("a")])]), [""; 0]);
     // One address in two groups.
     let mut event = owner("a");
     (event["apiVersion"], event["kind"]) = ("events.k8s.io/v1".into(), "Event".into());
-    assert_eq!(collected(&[object("events", "n", "a", &[]), object("configmaps", "n", "b", &[event])]), [""; 0]);
+    assert_eq!(
+        collected(&[object("events", "n", "a", &[]), object("configmaps", "n", "b", &[event])]),
+        [""; 0]
+    );
 }
 
 #[test]
@@ -129,7 +153,8 @@ fn an_owner_in_another_namespace_is_warned_of() {
         object("configmaps", "m", "c", &[owner("gone")]),
         object("nodes", "", "d", &[owner("a")]),
     ];
-    let mut told: Vec<String> = plans("garbage-collector-controller", &view(&objects)).iter().map(shown).collect();
+    let mut told: Vec<String> =
+        plans("garbage-collector-controller", &view(&objects)).iter().map(shown).collect();
     let expected = |name: &str, namespace: &str| {
         format!(
             "{name} OwnerRefInvalidNamespace ownerRef [v1/ConfigMap, namespace: {namespace}, name: a, uid: a] does not exist in namespace {namespace:?}"

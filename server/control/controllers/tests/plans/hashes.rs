@@ -16,7 +16,9 @@ fn created(kind: &str, collisions: i64) -> (String, Value) {
         "spec": {"selector": {"matchLabels": {"app": "d"}}, "template": template},
         "status": {"collisionCount": collisions},
     });
-    match plans(&format!("{kind}-controller"), &view(&[(format!("apps/{kind}s/n/w"), workload)])).remove(0) {
+    match plans(&format!("{kind}-controller"), &view(&[(format!("apps/{kind}s/n/w"), workload)]))
+        .remove(0)
+    {
         Intent::Create { target, object } => (target.name, object),
         other => panic!("{other:?}"),
     }
@@ -24,7 +26,10 @@ fn created(kind: &str, collisions: i64) -> (String, Value) {
 
 #[test]
 fn replica_set_has_the_name_of_earlier_releases() {
-    assert_eq!([0, 2].map(|collisions| created("deployment", collisions).0), ["w-hnptmvgrg2", "w-45tmqlz6gz"]);
+    assert_eq!(
+        [0, 2].map(|collisions| created("deployment", collisions).0),
+        ["w-hnptmvgrg2", "w-45tmqlz6gz"]
+    );
 }
 
 #[test]
@@ -34,7 +39,10 @@ fn revision_has_the_name_and_data_of_earlier_releases() {
         r#""spec":{"containers":[{"image":"i","name":"c"}],"restartPolicy":"Always"}}}}"#,
     );
     for kind in ["statefulset", "daemonset"] {
-        assert_eq!([0, 2].map(|collisions| created(kind, collisions).0), ["w-84df46666d", "w-84df466674"]);
+        assert_eq!(
+            [0, 2].map(|collisions| created(kind, collisions).0),
+            ["w-84df46666d", "w-84df466674"]
+        );
         assert_eq!(created(kind, 0).1["data"].to_string(), data);
     }
 }

@@ -27,7 +27,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api_json::Value;
-use raft_state::{Action, Command, CommandId, Expect, ObjectCommand, Payload, SequencedCommand, State};
+use raft_state::{
+    Action, Command, CommandId, Expect, ObjectCommand, Payload, SequencedCommand, State,
+};
 use server_controllers::controllers::ALL;
 use server_controllers::{Intent, Key, Now, Plan, View};
 use tests_solo::TestKeyring;
@@ -45,7 +47,8 @@ fn view(objects: &[(String, Value)]) -> View {
     let mut state = State::new(Arc::new(TestKeyring));
     let puts = objects.iter().zip(1..).map(|((key, object), sequence)| {
         let json = object.to_string();
-        let splice_at = u32::try_from(json.find(METADATA).expect("metadata") + METADATA.len()).unwrap();
+        let splice_at =
+            u32::try_from(json.find(METADATA).expect("metadata") + METADATA.len()).unwrap();
         let command = Command::Object(ObjectCommand {
             key: format!("/registry/{key}").into(),
             epoch: None,
@@ -61,8 +64,11 @@ fn view(objects: &[(String, Value)]) -> View {
 /// The intents of a controller at the start of an epoch.
 fn plans(controller: &str, view: &View) -> Vec<Intent> {
     let controller = ALL.iter().find(|one| one.name == controller).expect("a controller");
-    let keys: BTreeSet<Key> =
-        view.page(None, usize::MAX).iter().flat_map(|(_, change)| (controller.wakes)(view, change)).collect();
+    let keys: BTreeSet<Key> = view
+        .page(None, usize::MAX)
+        .iter()
+        .flat_map(|(_, change)| (controller.wakes)(view, change))
+        .collect();
     let now = Now { wall_us: NOW_US, ..Now::default() };
     keys.iter().flat_map(|key| (controller.reconcile)(view, key, &now).intents).collect()
 }

@@ -15,7 +15,8 @@ fn service(selector: Value) -> (String, Value) {
 }
 
 fn endpoints(metadata: Value, subsets: Value) -> (String, Value) {
-    let mut object = json!({"metadata": {"name": "s", "namespace": "n", "uid": "e"}, "subsets": subsets});
+    let mut object =
+        json!({"metadata": {"name": "s", "namespace": "n", "uid": "e"}, "subsets": subsets});
     for (field, value) in metadata.as_object().into_iter().flatten() {
         object["metadata"][field] = value.clone();
     }
@@ -47,8 +48,9 @@ fn shown(intents: &[Intent]) -> Vec<String> {
             let verb = if matches!(intent, Intent::Create { .. }) { "new" } else { "changed" };
             let endpoints = object["endpoints"].as_array().into_iter().flatten();
             let ready = |e: &Value| if e["conditions"]["ready"] == true { "" } else { "?" };
-            let all: Vec<String> =
-                endpoints.map(|e| format!("{}{}", e["addresses"][0].as_str().unwrap_or_default(), ready(e))).collect();
+            let all: Vec<String> = endpoints
+                .map(|e| format!("{}{}", e["addresses"][0].as_str().unwrap_or_default(), ready(e)))
+                .collect();
             format!(
                 "{verb} {} {} {}",
                 object["addressType"].as_str().unwrap_or_default(),
@@ -66,19 +68,27 @@ fn shown(intents: &[Intent]) -> Vec<String> {
 #[test]
 fn what_people_write_is_mirrored_by_port_and_family() {
     let check = |subsets: Value, expected: &[&str]| {
-        let found = plans(CONTROLLER, &view(&[service(json!(null)), endpoints(json!({}), subsets.clone())]));
+        let found = plans(
+            CONTROLLER,
+            &view(&[service(json!(null)), endpoints(json!({}), subsets.clone())]),
+        );
         assert_eq!(shown(&found), expected, "{subsets}");
     };
     check(json!([]), &[]);
     check(json!([subset(&["10.0.0.1"], 80)]), &["new IPv4 80 10.0.0.1"]);
-    check(json!([subset(&["10.0.0.1", "2001:db8::1"], 80)]), &["new IPv4 80 10.0.0.1", "new IPv6 80 2001:db8::1"]);
-    check(json!([subset(&["10.0.0.1"], 80), subset(&["10.0.0.2"], 80)]), &["new IPv4 80 10.0.0.1 10.0.0.2"]);
+    check(
+        json!([subset(&["10.0.0.1", "2001:db8::1"], 80)]),
+        &["new IPv4 80 10.0.0.1", "new IPv6 80 2001:db8::1"],
+    );
+    check(
+        json!([subset(&["10.0.0.1"], 80), subset(&["10.0.0.2"], 80)]),
+        &["new IPv4 80 10.0.0.1 10.0.0.2"],
+    );
     check(
         json!([subset(&["10.0.0.1"], 80), subset(&["10.0.0.1"], 81)]),
         &["new IPv4 80 10.0.0.1", "new IPv4 81 10.0.0.1"],
     );
-    let waiting =
-        json!({"notReadyAddresses": [{"ip": "10.0.0.2"}], "addresses": [{"ip": "10.0.0.1"}], "ports": [{"port": 80}]});
+    let waiting = json!({"notReadyAddresses": [{"ip": "10.0.0.2"}], "addresses": [{"ip": "10.0.0.1"}], "ports": [{"port": 80}]});
     check(json!([waiting]), &["new IPv4 80 10.0.0.1 10.0.0.2?"]);
 }
 
@@ -88,8 +98,7 @@ fn a_slice_says_whose_it_is_and_takes_over_labels_and_annotations() {
         "labels": {"app": "a"},
         "annotations": {"note": "x", "endpoints.kubernetes.io/last-change-trigger-time": "t", "kubectl.kubernetes.io/last-applied-configuration": "{}"},
     });
-    let address =
-        json!({"ip": "10.0.0.1", "hostname": "h", "nodeName": "n1", "targetRef": {"kind": "Pod", "name": "p"}});
+    let address = json!({"ip": "10.0.0.1", "hostname": "h", "nodeName": "n1", "targetRef": {"kind": "Pod", "name": "p"}});
     let subsets = json!([{"addresses": [address], "ports": [{"name": "web", "port": 80, "protocol": "TCP", "appProtocol": "http"}]}]);
     let found = plans(CONTROLLER, &view(&[service(json!(null)), endpoints(metadata, subsets)]));
     let [Intent::Create { object, .. }] = &found[..] else { panic!("{found:?}") };
@@ -124,24 +133,40 @@ fn a_thousand_addresses_of_a_subset_are_mirrored() {
         panic!("{found:?}")
     };
     assert_eq!(object["endpoints"].as_array().map(Vec::len), Some(1000));
-    assert_eq!((*reason, message.ends_with("2 addresses were skipped")), ("TooManyAddressesToMirror", true));
+    assert_eq!(
+        (*reason, message.ends_with("2 addresses were skipped")),
+        ("TooManyAddressesToMirror", true)
+    );
 }
 
 #[test]
 fn changes_and_removal_are_followed() {
     let before = json!([subset(&["10.0.0.1"], 80), subset(&["10.0.0.2"], 81)]);
-    let made = plans(CONTROLLER, &view(&[service(json!(null)), endpoints(json!({}), before.clone())]));
+    let made =
+        plans(CONTROLLER, &view(&[service(json!(null)), endpoints(json!({}), before.clone())]));
     let slices = stored(&made);
     let check = |selector: Value, metadata: Value, subsets: Value, expected: &[&str]| {
-        let objects = [vec![service(selector), endpoints(metadata.clone(), subsets.clone())], slices.clone()].concat();
+        let objects =
+            [vec![service(selector), endpoints(metadata.clone(), subsets.clone())], slices.clone()]
+                .concat();
         assert_eq!(shown(&plans(CONTROLLER, &view(&objects))), expected, "{metadata} {subsets}");
     };
     let none = || json!(null);
     check(none(), none(), before.clone(), &[]);
-    check(none(), none(), json!([subset(&["10.0.0.3"], 80), subset(&["10.0.0.2"], 81)]), &["changed IPv4 80 10.0.0.3"]);
+    check(
+        none(),
+        none(),
+        json!([subset(&["10.0.0.3"], 80), subset(&["10.0.0.2"], 81)]),
+        &["changed IPv4 80 10.0.0.3"],
+    );
     check(none(), none(), json!([subset(&["10.0.0.1"], 80)]), &["s-1 goes"]);
     // A slice that would go takes the place of a new one.
-    check(none(), none(), json!([subset(&["10.0.0.1"], 80), subset(&["10.0.0.2"], 82)]), &["changed IPv4 82 10.0.0.2"]);
+    check(
+        none(),
+        none(),
+        json!([subset(&["10.0.0.1"], 80), subset(&["10.0.0.2"], 82)]),
+        &["changed IPv4 82 10.0.0.2"],
+    );
     check(
         none(),
         json!({"labels": {"a": "b"}}),
@@ -151,6 +176,16 @@ fn changes_and_removal_are_followed() {
     let all_go = ["s-0 goes", "s-1 goes"];
     check(none(), none(), json!([]), &all_go);
     check(json!({"app": "a"}), none(), before.clone(), &all_go);
-    check(none(), json!({"labels": {"endpointslice.kubernetes.io/skip-mirror": "true"}}), before.clone(), &all_go);
-    check(none(), json!({"annotations": {"control-plane.alpha.kubernetes.io/leader": "{}"}}), before, &all_go);
+    check(
+        none(),
+        json!({"labels": {"endpointslice.kubernetes.io/skip-mirror": "true"}}),
+        before.clone(),
+        &all_go,
+    );
+    check(
+        none(),
+        json!({"annotations": {"control-plane.alpha.kubernetes.io/leader": "{}"}}),
+        before,
+        &all_go,
+    );
 }

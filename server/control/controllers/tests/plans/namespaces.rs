@@ -20,7 +20,8 @@ fn namespace(finalizers: Value) -> (String, Value) {
 
 /// An object that is to be gone so many seconds from now, if at all.
 fn object(place: &str, name: &str, finalizers: Value, ends_in_s: Option<i64>) -> (String, Value) {
-    let mut metadata = json!({"name": name, "namespace": "n", "uid": name, "finalizers": finalizers});
+    let mut metadata =
+        json!({"name": name, "namespace": "n", "uid": name, "finalizers": finalizers});
     if let Some(ends_in_s) = ends_in_s {
         metadata["deletionTimestamp"] = time::rfc3339(NOW_US + ends_in_s * SECOND_US).into();
     }
@@ -44,9 +45,11 @@ fn told(objects: &[(String, Value)]) -> BTreeMap<String, String> {
     let [Intent::PatchStatus { patch, .. }] = &found.intents[..] else { panic!("{found:?}") };
     let conditions = patch["status"]["conditions"].as_array().unwrap();
     assert_eq!(conditions.len(), 5);
-    let text = |condition: &Value, field: &str| condition[field].as_str().unwrap_or_default().to_owned();
+    let text =
+        |condition: &Value, field: &str| condition[field].as_str().unwrap_or_default().to_owned();
     let is_true = |condition: &&Value| condition["status"] == "True";
-    let shown = |c: &Value| (text(c, "type"), format!("{}: {}", text(c, "reason"), text(c, "message")));
+    let shown =
+        |c: &Value| (text(c, "type"), format!("{}: {}", text(c, "reason"), text(c, "message")));
     conditions.iter().filter(is_true).map(shown).collect()
 }
 
@@ -59,7 +62,11 @@ fn pods_go_before_the_rest_and_nothing_waits_for_its_dependents() {
             .intents
             .iter()
             .map(|intent| match intent {
-                Intent::Delete { target, deletion } if deletion.propagation == Some("Background") => &*target.name,
+                Intent::Delete { target, deletion }
+                    if deletion.propagation == Some("Background") =>
+                {
+                    &*target.name
+                }
                 other => panic!("{other:?}"),
             })
             .collect();
@@ -94,7 +101,9 @@ fn a_namespace_that_stays_says_why() {
             "SomeFinalizersRemain: Some content in the namespace has finalizers remaining: example.com/hold in 2 resource instances, example.com/other in 1 resource instances",
         ),
     ];
-    let owned = |pairs: &[(&str, &str)]| pairs.iter().map(|(a, b)| ((*a).to_owned(), (*b).to_owned())).collect();
+    let owned = |pairs: &[(&str, &str)]| {
+        pairs.iter().map(|(a, b)| ((*a).to_owned(), (*b).to_owned())).collect()
+    };
     assert_eq!(told(&held), owned(&expected));
 
     // A pod in its grace period is no failure; one whose node is dead is.
@@ -107,16 +116,20 @@ fn a_namespace_that_stays_says_why() {
         "ContentDeletionFailed: Failed to delete all resource types, 1 remaining: unexpected items still remain in namespace: n for gvr: /v1, Resource=pods",
     );
     for (ends_in_s, expected) in [(20, vec![remains]), (-20, vec![remains, failure])] {
-        let objects = [namespace(json!(["kubernetes"])), object("core/pods", "p", json!([]), Some(ends_in_s))];
+        let objects = [
+            namespace(json!(["kubernetes"])),
+            object("core/pods", "p", json!([]), Some(ends_in_s)),
+        ];
         assert_eq!(told(&objects), owned(&expected));
     }
 }
 
 #[test]
 fn an_empty_namespace_loses_one_finalizer_and_says_that_nothing_is_left() {
-    for (finalizers, left) in
-        [(json!(["kubernetes"]), vec![]), (json!(["example.com/hold", "kubernetes"]), vec!["example.com/hold"])]
-    {
+    for (finalizers, left) in [
+        (json!(["kubernetes"]), vec![]),
+        (json!(["example.com/hold", "kubernetes"]), vec!["example.com/hold"]),
+    ] {
         let found = look(&[namespace(finalizers)], &now());
         let finalized = found.intents.iter().find_map(|intent| match intent {
             Intent::Finalize { finalizers, .. } => Some(finalizers.clone()),

@@ -12,7 +12,12 @@ use server_controllers::{Change, Controller, Intent, Key, Moment, Now, Plan, Run
 use super::{plans, view};
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
-    assert!(change.both_of::<Service>().last().is_none_or(|service| service.json()["spec"] != "handler"));
+    assert!(
+        change
+            .both_of::<Service>()
+            .last()
+            .is_none_or(|service| service.json()["spec"] != "handler")
+    );
     change.key_if(&SERVICE)
 }
 
@@ -38,7 +43,8 @@ fn change(runner: &mut Runner, (key, object): (String, Value)) {
 
 /// The requests at a time. Warnings succeed, and deletions stay in flight unless they panic.
 fn requests(runner: &mut Runner, second: i64, deletions_panic: bool) -> Vec<String> {
-    let (now, mut all) = (Moment { wall_us: second * 1_000_000, steady_us: second * 1_000_000 }, Vec::new());
+    let (now, mut all) =
+        (Moment { wall_us: second * 1_000_000, steady_us: second * 1_000_000 }, Vec::new());
     while let Some(pending) = runner.next(now) {
         let panic = match &pending.plan.intents[..] {
             [Intent::Event { regarding, severity: "Warning", reason: "InternalError", .. }] => {
@@ -54,7 +60,12 @@ fn requests(runner: &mut Runner, second: i64, deletions_panic: bool) -> Vec<Stri
             }
             other => panic!("{other:?}"),
         };
-        runner.done(pending.row, pending.key, PlanResult { panic, ..PlanResult::default() }, now.steady_us);
+        runner.done(
+            pending.row,
+            pending.key,
+            PlanResult { panic, ..PlanResult::default() },
+            now.steady_us,
+        );
     }
     all.sort();
     all
@@ -80,7 +91,8 @@ fn object_is_set_aside_with_backoff_while_others_go_on() {
 #[test]
 fn panic_in_a_request_sets_its_key_aside() {
     let mut runner = Runner::with_controllers(view(&[service("a", "")]), CONTROLLERS);
-    let retried = (0..=8).filter(|second| requests(&mut runner, *second, true) == ["delete a", "warn a"]);
+    let retried =
+        (0..=8).filter(|second| requests(&mut runner, *second, true) == ["delete a", "warn a"]);
     assert_eq!(retried.collect::<Vec<_>>(), [0, 1, 3, 7]);
 }
 
@@ -88,8 +100,7 @@ fn panic_in_a_request_sets_its_key_aside() {
 fn undecodable_object_holds_back_its_owner_alone() {
     plant(Some(Bug::MarkedObjectsPanic));
     let owner = json!({"apiVersion": "v1", "kind": "Service", "name": "owner", "uid": "owner", "controller": true});
-    let set =
-        json!({"metadata": {"namespace": "n", "name": "panic-in-view", "uid": "bad", "ownerReferences": [owner]}});
+    let set = json!({"metadata": {"namespace": "n", "name": "panic-in-view", "uid": "bad", "ownerReferences": [owner]}});
     let key = "apps/daemonsets/n/panic-in-view".to_owned();
     let view = view(&[(key.clone(), set.clone()), service("owner", ""), service("other", "")]);
     let warnings = plans("controller-cache", &view);

@@ -13,7 +13,8 @@ fn pod(phase: &str, finalizers: &[&str], is_terminating: bool) -> (String, Value
     if is_terminating {
         metadata["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
     }
-    let pod = json!({"metadata": metadata, "spec": {"nodeName": "gone"}, "status": {"phase": phase}});
+    let pod =
+        json!({"metadata": metadata, "spec": {"nodeName": "gone"}, "status": {"phase": phase}});
     ("core/pods/n/p".to_owned(), pod)
 }
 
@@ -71,11 +72,17 @@ fn oldest_finished_pod_goes_beyond_the_threshold() {
     let finished = |age_s: i64| {
         let created = api_kinds::time::rfc3339(super::NOW_US - age_s * 1_000_000);
         let metadata = json!({"name": format!("p{age_s}"), "creationTimestamp": created});
-        (format!("core/pods/n/p{age_s}"), json!({"metadata": metadata, "status": {"phase": "Failed"}}))
+        (
+            format!("core/pods/n/p{age_s}"),
+            json!({"metadata": metadata, "status": {"phase": "Failed"}}),
+        )
     };
     let view = view(&(0..=12_500).map(finished).collect::<Vec<_>>());
     let trim = |now: Now| plan("terminated-pod-garbage-collector", &view, &Key::default(), &now);
     let last = trim(Now::default()).observation;
     let intents = trim(Now { steady_us: 20_000_000, last, ..Now::default() }).intents;
-    assert!(matches!(&intents[..], [Intent::Delete { target, .. }] if target.name == "p12500"), "{intents:?}");
+    assert!(
+        matches!(&intents[..], [Intent::Delete { target, .. }] if target.name == "p12500"),
+        "{intents:?}"
+    );
 }

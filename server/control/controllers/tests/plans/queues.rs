@@ -11,14 +11,23 @@ use super::view;
 
 #[test]
 fn controller_whose_requests_hang_holds_up_no_other() {
-    let namespace =
-        |number| (format!("core/namespaces/n{number}"), json!({"metadata": {"name": format!("n{number}")}}));
+    let namespace = |number| {
+        (format!("core/namespaces/n{number}"), json!({"metadata": {"name": format!("n{number}")}}))
+    };
     let mut runner = Runner::new(view(&(0..100).map(namespace).collect::<Vec<_>>()));
     let pending: Vec<_> = std::iter::from_fn(|| runner.next(Moment::default())).collect();
     let of = |name: &'static str| pending.iter().filter(move |plan| plan.controller.name == name);
-    assert_eq!([of("service-account-controller").count(), of("root-ca-certificate-publisher").count()], [64, 64]);
+    assert_eq!(
+        [of("service-account-controller").count(), of("root-ca-certificate-publisher").count()],
+        [64, 64]
+    );
     let first = of("service-account-controller").next().unwrap();
-    runner.done(first.row, first.key.clone(), PlanResult { failed: true, ..PlanResult::default() }, 0);
+    runner.done(
+        first.row,
+        first.key.clone(),
+        PlanResult { failed: true, ..PlanResult::default() },
+        0,
+    );
     assert_eq!(std::iter::from_fn(|| runner.next(Moment::default())).count(), 1);
 }
 
@@ -51,21 +60,31 @@ fn timer_is_counted_until_it_fires() {
     for (seconds, timed) in [(0, 1), (3599, 1), (3600, 0)] {
         let now = Moment { wall_us: seconds * 1_000_000, steady_us: seconds * 1_000_000 };
         while runner.next(now).is_some() {}
-        assert_eq!(runner.depths().iter().map(|depth| depth.timed).sum::<usize>(), timed, "after {seconds} s");
+        assert_eq!(
+            runner.depths().iter().map(|depth| depth.timed).sum::<usize>(),
+            timed,
+            "after {seconds} s"
+        );
     }
 }
 
 #[test]
 fn timer_ends_with_its_object() {
     let event = json!({"metadata": {"uid": "u", "creationTimestamp": "1970-01-01T00:00:00Z"}});
-    let mut runner = Runner::new(view(&["a", "b"].map(|name| (format!("core/events/m/{name}"), event.clone()))));
+    let mut runner =
+        Runner::new(view(&["a", "b"].map(|name| (format!("core/events/m/{name}"), event.clone()))));
     while runner.next(Moment::default()).is_some() {}
-    for (name, revision, timed, next_us) in [("a", 10, 1, Some(3_600_000_000)), ("b", 11, 0, None)] {
+    for (name, revision, timed, next_us) in [("a", 10, 1, Some(3_600_000_000)), ("b", 11, 0, None)]
+    {
         let key = format!("/registry/core/events/m/{name}");
         runner.on_event(&tests_solo::event(&key, event.to_string(), revision, true));
         runner.advance(revision, Snapshot::default());
         assert!(runner.next(Moment::default()).is_none());
-        assert_eq!(runner.depths().iter().map(|depth| depth.timed).sum::<usize>(), timed, "without {name}");
+        assert_eq!(
+            runner.depths().iter().map(|depth| depth.timed).sum::<usize>(),
+            timed,
+            "without {name}"
+        );
         assert_eq!(runner.next_timer_us(), next_us, "without {name}");
     }
 }
@@ -108,15 +127,21 @@ fn a_template_is_decoded_only_on_demand() {
     let view = view(&[workload("statefulsets", 0, 1)]);
     let key = Key::new("n", "w0");
     assert!(!view.body::<StatefulSet>(&key).unwrap().spec().template().is_present());
-    assert!(view.with_template::<StatefulSet>(&key).unwrap().object().spec().template().is_present());
+    assert!(
+        view.with_template::<StatefulSet>(&key).unwrap().object().spec().template().is_present()
+    );
 }
 
 #[test]
 fn fewer_plans_are_in_flight_when_they_are_large() {
     for (argument_bytes, expected) in [(1, 12), (1_000_000, 8)] {
-        let objects: Vec<_> = (0..12).map(|number| workload("deployments", number, argument_bytes)).collect();
+        let objects: Vec<_> =
+            (0..12).map(|number| workload("deployments", number, argument_bytes)).collect();
         let mut runner = Runner::new(view(&objects));
         let plans = std::iter::from_fn(|| runner.next(Moment::default()));
-        assert_eq!(plans.filter(|plan| plan.controller.name == "deployment-controller").count(), expected);
+        assert_eq!(
+            plans.filter(|plan| plan.controller.name == "deployment-controller").count(),
+            expected
+        );
     }
 }

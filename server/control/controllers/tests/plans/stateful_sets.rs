@@ -28,8 +28,7 @@ fn set(replicas: i64, image: &str, spec: &Value) -> (String, Value) {
 }
 
 fn owned(object: &mut Value) {
-    object["metadata"]["ownerReferences"] =
-        json!([{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "s", "uid": "s", "controller": true}]);
+    object["metadata"]["ownerReferences"] = json!([{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "s", "uid": "s", "controller": true}]);
 }
 
 /// The revision of an image, which its name ends in.
@@ -85,8 +84,14 @@ fn intents(objects: &[(String, Value)]) -> Vec<Intent> {
 fn steps(objects: &[(String, Value)]) -> Vec<String> {
     let step = |intent: &Intent| match intent {
         Intent::Create { target, object } => {
-            let revision = object["metadata"]["labels"]["controller-revision-hash"].as_str().unwrap_or_default();
-            Some(format!("+{} {}", target.name, revision.trim_start_matches("s-")).trim_end().to_owned())
+            let revision = object["metadata"]["labels"]["controller-revision-hash"]
+                .as_str()
+                .unwrap_or_default();
+            Some(
+                format!("+{} {}", target.name, revision.trim_start_matches("s-"))
+                    .trim_end()
+                    .to_owned(),
+            )
         }
         Intent::Delete { target, .. } => Some(format!("-{}", target.name)),
         _ => None,
@@ -188,7 +193,8 @@ fn without_an_order_pods_that_do_not_serve_are_replaced_first() {
     check(&spec, &["0a", "1a", "2a", "3a"], &["-s-3"]);
     check(&spec, &["0a?", "1a?", "2a", "3a"], &["-s-1", "-s-0"]);
     check(&spec, &["0a", "1a", "2a", "3b?"], &[]);
-    spec["updateStrategy"] = json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 0, "maxUnavailable": 2}});
+    spec["updateStrategy"] =
+        json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 0, "maxUnavailable": 2}});
     check(&spec, &["0a?", "1a", "2a", "3a"], &["-s-3", "-s-0"]);
 }
 
@@ -201,7 +207,8 @@ fn a_pod_has_a_name_an_index_and_its_claims() {
     set.1["spec"]["template"]["spec"]["volumes"] =
         json!([{"name": "data", "emptyDir": {}}, {"name": "tmp", "emptyDir": {}}]);
     let mut newest = revision("b", 2);
-    newest.1["data"]["spec"]["template"]["spec"]["volumes"] = set.1["spec"]["template"]["spec"]["volumes"].clone();
+    newest.1["data"]["spec"]["template"]["spec"]["volumes"] =
+        set.1["spec"]["template"]["spec"]["volumes"].clone();
     // The claim comes first.
     let [Intent::Create { target, object }, Intent::Event { reason, message, .. }, ..] =
         &intents(&[set.clone(), newest.clone()])[..]
@@ -210,11 +217,18 @@ fn a_pod_has_a_name_an_index_and_its_claims() {
     };
     assert_eq!((target.plural, &*target.name), ("persistentvolumeclaims", "data-s-0"));
     assert_eq!(object["metadata"]["labels"], json!({"size": "small", "app": "s"}));
-    assert_eq!((object["spec"].clone(), &object["status"]), (json!({"accessModes": ["ReadWriteOnce"]}), &Value::Null));
-    assert_eq!((*reason, &**message), ("SuccessfulCreate", "Create Claim data-s-0 Pod s-0 in StatefulSet s success"));
+    assert_eq!(
+        (object["spec"].clone(), &object["status"]),
+        (json!({"accessModes": ["ReadWriteOnce"]}), &Value::Null)
+    );
+    assert_eq!(
+        (*reason, &**message),
+        ("SuccessfulCreate", "Create Claim data-s-0 Pod s-0 in StatefulSet s success")
+    );
     let claim = json!({"metadata": {"name": "data-s-0", "namespace": "n", "uid": "c"}});
     let claim = ("core/persistentvolumeclaims/n/data-s-0".to_owned(), claim);
-    let [Intent::Create { object: pod, .. }, Intent::Event { message, .. }, ..] = &intents(&[set, newest, claim])[..]
+    let [Intent::Create { object: pod, .. }, Intent::Event { message, .. }, ..] =
+        &intents(&[set, newest, claim])[..]
     else {
         panic!("no pod")
     };
@@ -225,7 +239,10 @@ fn a_pod_has_a_name_an_index_and_its_claims() {
     });
     assert_eq!(pod["metadata"]["labels"], expected);
     assert_eq!(pod["metadata"]["ownerReferences"][0]["controller"], true);
-    assert_eq!((&pod["spec"]["hostname"], &pod["spec"]["subdomain"]), (&json!("s-0"), &json!("db")));
+    assert_eq!(
+        (&pod["spec"]["hostname"], &pod["spec"]["subdomain"]),
+        (&json!("s-0"), &json!("db"))
+    );
     let claimed = json!({"name": "data", "persistentVolumeClaim": {"claimName": "data-s-0"}});
     assert_eq!(pod["spec"]["volumes"], json!([claimed, {"name": "tmp", "emptyDir": {}}]));
 }
@@ -256,13 +273,18 @@ fn a_claim_belongs_to_whom_it_goes_with() {
             found.iter().find_map(|intent| match intent {
                 Intent::Patch { target, patch, .. } if target.name == claim => {
                     let owners = patch["metadata"]["ownerReferences"].as_array()?.iter();
-                    Some(owners.map(|owner| owner["name"].as_str().unwrap_or_default().to_owned()).collect::<Vec<_>>())
+                    Some(
+                        owners
+                            .map(|owner| owner["name"].as_str().unwrap_or_default().to_owned())
+                            .collect::<Vec<_>>(),
+                    )
                 }
                 _ => None,
             })
         };
         for (ordinal, expected) in expected.into_iter().enumerate() {
-            let expected = expected.map(|owners| owners.iter().map(|owner| (*owner).to_owned()).collect::<Vec<_>>());
+            let expected = expected
+                .map(|owners| owners.iter().map(|owner| (*owner).to_owned()).collect::<Vec<_>>());
             let found = owners(&format!("data-s-{ordinal}"));
             assert_eq!(found, expected, "{deleted} {scaled}, ordinal {ordinal} of {owner:?}");
         }
@@ -290,7 +312,10 @@ fn a_pod_waits_for_the_claim_of_an_earlier_one_to_be_gone() {
         let mut metadata = json!({"name": "data-s-0", "namespace": "n", "uid": "c"});
         metadata.as_object_mut().unwrap().extend(claim.as_object().unwrap().clone());
         let mut all = objects(set(1, "b", &spec), &[]);
-        all.push(("core/persistentvolumeclaims/n/data-s-0".to_owned(), json!({"metadata": metadata})));
+        all.push((
+            "core/persistentvolumeclaims/n/data-s-0".to_owned(),
+            json!({"metadata": metadata}),
+        ));
         assert_eq!(steps(&all), expected, "{scaled} {metadata}");
     };
     let of_a_pod = || json!({"ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": "s-0", "uid": "before"}]});
@@ -386,17 +411,26 @@ fn pods_with_the_names_of_a_set_are_taken_in() {
     all.extend([loose("s-0"), loose("s-00"), loose("other-0"), loose("s-x")]);
     let found = intents(&all);
     let [Intent::Patch { target, patch, .. }] = &found[..] else { panic!("{found:?}") };
-    assert_eq!((&*target.name, &patch["metadata"]["ownerReferences"][0]["name"]), ("s-0", &json!("s")));
+    assert_eq!(
+        (&*target.name, &patch["metadata"]["ownerReferences"][0]["name"]),
+        ("s-0", &json!("s"))
+    );
     // One that matches no longer is let go, and its name is free when it is gone.
     let mut all = objects(set(1, "b", &json!({})), &["0b"]);
     all[3].1["metadata"]["labels"]["app"] = "other".into();
     let found = intents(&all);
-    assert!(matches!(&found[..], [Intent::Patch { patch, .. }] if patch["metadata"]["ownerReferences"] == json!([])));
+    assert!(
+        matches!(&found[..], [Intent::Patch { patch, .. }] if patch["metadata"]["ownerReferences"] == json!([]))
+    );
     all[3].1["metadata"].as_object_mut().unwrap().remove("ownerReferences");
     assert_eq!(steps(&all), Vec::<String>::new());
     // One that is being deleted takes in nothing.
     let mut all = objects(set(1, "b", &json!({})), &[]);
     all[0].1["metadata"]["deletionTimestamp"] = SERVING.into();
     all.push(loose("s-0"));
-    assert!(!intents(&all).iter().any(|intent| matches!(intent, Intent::Patch { .. } | Intent::Create { .. })));
+    assert!(
+        !intents(&all)
+            .iter()
+            .any(|intent| matches!(intent, Intent::Patch { .. } | Intent::Create { .. }))
+    );
 }

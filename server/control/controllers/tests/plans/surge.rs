@@ -62,7 +62,9 @@ fn plan(driver: &mut RunnerDriver, controller: &str, name: &str) -> Option<Pendi
 /// The number of replicas that a plan sets for a ReplicaSet.
 fn resized(pending: &PendingPlan, name: &str) -> Option<i64> {
     pending.plan.intents.iter().find_map(|intent| match intent {
-        Intent::Patch { target, patch, .. } if target.name == name => patch["spec"]["replicas"].as_i64(),
+        Intent::Patch { target, patch, .. } if target.name == name => {
+            patch["spec"]["replicas"].as_i64()
+        }
         _ => None,
     })
 }
@@ -72,15 +74,21 @@ fn resized(pending: &PendingPlan, name: &str) -> Option<i64> {
 fn rolled_twice() -> (RunnerDriver, PendingPlan) {
     let mut driver = RunnerDriver::new();
     driver.apply("apps/replicasets/default/s1", &set(1, 4));
-    (0..4).for_each(|number| driver.apply(&format!("core/pods/default/s1-{number}"), &pod(1, number, true)));
+    (0..4).for_each(|number| {
+        driver.apply(&format!("core/pods/default/s1-{number}"), &pod(1, number, true))
+    });
     driver.apply("apps/replicasets/default/s2", &set(2, 2));
     let making = plan(&mut driver, "replicaset-controller", "s2").expect("two pods to make");
-    let made = making.plan.intents.iter().filter(|intent| matches!(intent, Intent::Create { .. })).count();
+    let made =
+        making.plan.intents.iter().filter(|intent| matches!(intent, Intent::Create { .. })).count();
     assert_eq!(made, 2);
     driver.apply("apps/replicasets/default/s2", &set(2, 0));
     driver.apply("apps/replicasets/default/s3", &set(3, 0));
     driver.apply("apps/deployments/default/d", &deployment(3));
-    assert!(plan(&mut driver, "deployment-controller", "d").is_none(), "nobody knows how many pods there are");
+    assert!(
+        plan(&mut driver, "deployment-controller", "d").is_none(),
+        "nobody knows how many pods there are"
+    );
     (driver, making)
 }
 
@@ -88,8 +96,16 @@ fn rolled_twice() -> (RunnerDriver, PendingPlan) {
 fn pods_in_creation_count_against_the_surge() {
     let (mut driver, making) = rolled_twice();
     // They are made, and the view does not show them yet.
-    driver.runner.done(making.row, making.key, PlanResult { revision: 1_000, ..PlanResult::default() }, NOW.steady_us);
-    assert!(plan(&mut driver, "deployment-controller", "d").is_none(), "what was made is still to be seen");
+    driver.runner.done(
+        making.row,
+        making.key,
+        PlanResult { revision: 1_000, ..PlanResult::default() },
+        NOW.steady_us,
+    );
+    assert!(
+        plan(&mut driver, "deployment-controller", "d").is_none(),
+        "what was made is still to be seen"
+    );
 }
 
 #[test]
@@ -97,6 +113,12 @@ fn rollout_continues_once_created_pods_are_visible() {
     let (mut driver, making) = rolled_twice();
     driver.apply("core/pods/default/s2-0", &pod(2, 0, false));
     driver.runner.done(making.row, making.key, PlanResult::default(), NOW.steady_us);
-    let rolling = plan(&mut driver, "deployment-controller", "d").expect("a pod of the third version fits in");
-    assert_eq!(resized(&rolling, "s3"), Some(1), "four serve, one is still there, and six may be: {:?}", rolling.plan);
+    let rolling = plan(&mut driver, "deployment-controller", "d")
+        .expect("a pod of the third version fits in");
+    assert_eq!(
+        resized(&rolling, "s3"),
+        Some(1),
+        "four serve, one is still there, and six may be: {:?}",
+        rolling.plan
+    );
 }

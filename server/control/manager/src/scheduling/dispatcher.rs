@@ -12,7 +12,8 @@ use futures::future::{join, join_all};
 use panic_boundary::{Part, contain_future};
 use raft_state::Revision;
 use server_scheduler::{
-    Action, Binding, ExtenderCall, Failure, GangStatus, Outcome, Pod, Request, Resource, WriteError, Writes,
+    Action, Binding, ExtenderCall, Failure, GangStatus, Outcome, Pod, Request, Resource,
+    WriteError, Writes,
 };
 use tokio::sync::mpsc;
 use tracing::{Instrument, Span};
@@ -51,7 +52,11 @@ impl Dispatcher {
     }
 
     /// Does the work for one decision. The scheduler waits for its outcome, and gets this one after a panic.
-    async fn contained(&self, work: impl Future<Output = ()>, outcome: impl FnOnce(String) -> Outcome) {
+    async fn contained(
+        &self,
+        work: impl Future<Output = ()>,
+        outcome: impl FnOnce(String) -> Outcome,
+    ) {
         if let Err(panic) = contain_future(Part::Scheduler, work).await {
             self.complete(Completion::Scheduler(outcome(panic.to_string())));
         }
@@ -68,15 +73,26 @@ impl Dispatcher {
         } else {
             let verb = Verb::Bind { uid: pod.uid.to_string(), node: node.to_string() };
             let result = self.call(Resource::Pod, &key_of(pod), verb).await;
-            result.map(drop).map_err(|status| format!("running Bind plugin \"DefaultBinder\": {}", status.message))
+            result.map(drop).map_err(|status| {
+                format!("running Bind plugin \"DefaultBinder\": {}", status.message)
+            })
         };
-        self.executor.metrics.bound(self.executor.runtime.now().duration_since(start), result.is_ok());
+        self.executor
+            .metrics
+            .bound(self.executor.runtime.now().duration_since(start), result.is_ok());
         match result {
             Ok(()) => {
-                self.report(pod, "Normal", "Scheduled", format!("Successfully assigned {} to {node}", key_of(pod)))
-                    .await
+                self.report(
+                    pod,
+                    "Normal",
+                    "Scheduled",
+                    format!("Successfully assigned {} to {node}", key_of(pod)),
+                )
+                .await
             }
-            Err(message) => self.complete(Completion::Scheduler(Outcome::Failed(pod.clone(), message))),
+            Err(message) => {
+                self.complete(Completion::Scheduler(Outcome::Failed(pod.clone(), message)))
+            }
         }
     }
 
@@ -88,10 +104,13 @@ impl Dispatcher {
         let patch = |stored: &core::Pod| {
             let conditions = self.with_pod_condition(stored, &condition);
             let is_pending = is_pod(stored, pod) && stored.spec().node_name().is_empty();
-            is_pending.then(|| typed!(core::Pod { status: { conditions, nominated_node_name: nominated } }))
+            is_pending.then(
+                || typed!(core::Pod { status: { conditions, nominated_node_name: nominated } }),
+            )
         };
         drop(self.patch_status(Resource::Pod, &key_of(pod), patch).await);
-        let evictions = join_all(failure.victims.iter().map(|victim| self.evict(victim, failure))).await;
+        let evictions =
+            join_all(failure.victims.iter().map(|victim| self.evict(victim, failure))).await;
         let (_, unreleased) = self.send(&failure.releases).await;
         let mut errors = evictions.into_iter().filter_map(Result::err).chain(unreleased);
         if errors.any(|status| status.reason != StatusReason::NotFound) {
@@ -100,8 +119,13 @@ impl Dispatcher {
         self.report(pod, "Warning", "FailedScheduling", message.clone()).await;
     }
 
-    async fn evict(&self, victim: &Pod, Failure { pod, nominated, .. }: &Failure) -> Result<(), Status> {
-        let message = format!("{}: preempting to accommodate a higher priority pod", pod.scheduler_name());
+    async fn evict(
+        &self,
+        victim: &Pod,
+        Failure { pod, nominated, .. }: &Failure,
+    ) -> Result<(), Status> {
+        let message =
+            format!("{}: preempting to accommodate a higher priority pod", pod.scheduler_name());
         let (status, reason) = (ConditionStatus::True, "PreemptionByScheduler");
         let condition = typed!(PodCondition { type: "DisruptionTarget", status, reason, message });
         let patch = |stored: &core::Pod| {
@@ -109,10 +133,18 @@ impl Dispatcher {
             is_pod(stored, victim).then(|| typed!(core::Pod { status: { conditions } }))
         };
         self.patch_status(Resource::Pod, &key_of(victim), patch).await?;
-        let verb =
-            Verb::Delete { uid: Some(victim.uid.to_string()), at: None, grace_period_s: None, propagation: None };
+        let verb = Verb::Delete {
+            uid: Some(victim.uid.to_string()),
+            at: None,
+            grace_period_s: None,
+            propagation: None,
+        };
         self.call(Resource::Pod, &key_of(victim), verb).await?;
-        let message = format!("Preempted by pod {} on node {}", pod.uid, nominated.as_deref().unwrap_or_default());
+        let message = format!(
+            "Preempted by pod {} on node {}",
+            pod.uid,
+            nominated.as_deref().unwrap_or_default()
+        );
         self.report(victim, "Normal", "Preempted", message).await;
         Ok(())
     }
@@ -138,18 +170,26 @@ impl Dispatcher {
     }
 
     /// Once true, the condition stays so.
-    pub(super) async fn mark_gang(self: Arc<Self>, GangStatus { key, unschedulable_reason }: GangStatus) {
+    pub(super) async fn mark_gang(
+        self: Arc<Self>,
+        GangStatus { key, unschedulable_reason }: GangStatus,
+    ) {
         const TYPE: &str = "PodGroupInitiallyScheduled";
         let status = ConditionStatus::from(unschedulable_reason.is_none());
         let reason = if unschedulable_reason.is_some() { "Unschedulable" } else { "Scheduled" };
         let message = unschedulable_reason.unwrap_or_default();
         let patch = |stored: &PodGroup| {
-            let (earlier, observed_generation) = (stored.status().conditions(), stored.metadata().generation());
-            let condition = typed!(Condition { type: TYPE, status, reason, message, observed_generation });
+            let (earlier, observed_generation) =
+                (stored.status().conditions(), stored.metadata().generation());
+            let condition =
+                typed!(Condition { type: TYPE, status, reason, message, observed_generation });
             let conditions = self.with_condition(earlier, condition);
             (!earlier.is_true(TYPE)).then(|| typed!(PodGroup { status: { conditions } }))
         };
-        drop(contain_future(Part::Scheduler, self.patch_status(Resource::PodGroup, &key, patch)).await);
+        drop(
+            contain_future(Part::Scheduler, self.patch_status(Resource::PodGroup, &key, patch))
+                .await,
+        );
     }
 
     /// Sends requests up to the first error. Returns the highest revision too.
@@ -179,19 +219,28 @@ impl Dispatcher {
         while let Some(stored) = extenders::read(&self.options, resource, key)
             && let Some(mut patch) = patch_for(T::of(&stored)).map(T::into_json)
         {
-            let version = PartialObjectMetadata::of(&stored).metadata().text(ObjectMeta::RESOURCE_VERSION);
+            let version =
+                PartialObjectMetadata::of(&stored).metadata().text(ObjectMeta::RESOURCE_VERSION);
             PartialObjectMetadata::of_mut(&mut patch).metadata_mut().set_resource_version(version);
             // Hundreds of requests may be waiting.
             drop(stored);
-            match self.call(resource, key, Verb::Merge { subresource: "status", patch, at: None }).await {
-                Err(status) if status.reason == StatusReason::Conflict && retries.next().is_some() => {}
+            match self
+                .call(resource, key, Verb::Merge { subresource: "status", patch, at: None })
+                .await
+            {
+                Err(status)
+                    if status.reason == StatusReason::Conflict && retries.next().is_some() => {}
                 result => return result.map(drop),
             }
         }
         Ok(())
     }
 
-    fn with_pod_condition(&self, pod: &core::Pod, condition: &PodCondition) -> ListOf<PodCondition> {
+    fn with_pod_condition(
+        &self,
+        pod: &core::Pod,
+        condition: &PodCondition,
+    ) -> ListOf<PodCondition> {
         let mut condition = condition.clone();
         condition.set_observed_generation(pod.metadata().generation());
         self.with_condition(pod.status().conditions(), condition)
@@ -207,14 +256,23 @@ impl Dispatcher {
 
     /// Sends a request. An error is logged, and ends the epoch if it is of that sort.
     async fn call(&self, resource: Resource, key: &str, verb: Verb) -> Result<Revision, Status> {
-        let ((group, plural), (namespace, name)) = (resource.names(), key.split_once('/').unwrap_or(("", key)));
-        let address = Address { group, plural, namespace: namespace.to_owned(), name: name.to_owned() };
-        Box::pin(self.executor.api.call(&self.caller(), &address, verb)).await.inspect_err(|status| {
-            tracing::debug!(plural, key, error = status.message, "a request of the scheduler failed");
-            if let Some(reason) = epoch_end(status) {
-                self.complete(Completion::EpochEnded(reason));
-            }
-        })
+        let ((group, plural), (namespace, name)) =
+            (resource.names(), key.split_once('/').unwrap_or(("", key)));
+        let address =
+            Address { group, plural, namespace: namespace.to_owned(), name: name.to_owned() };
+        Box::pin(self.executor.api.call(&self.caller(), &address, verb)).await.inspect_err(
+            |status| {
+                tracing::debug!(
+                    plural,
+                    key,
+                    error = status.message,
+                    "a request of the scheduler failed"
+                );
+                if let Some(reason) = epoch_end(status) {
+                    self.complete(Completion::EpochEnded(reason));
+                }
+            },
+        )
     }
 
     async fn report(&self, pod: &Pod, severity: &str, reason: &str, message: String) {

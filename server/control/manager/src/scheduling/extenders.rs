@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_json::{Text, Value};
 use api_types::{View, core, typed};
 use serde::Serialize;
-use server_scheduler::{Extender, ExtenderArgs, ExtenderCall, ExtenderResult, Pod, Preemption, Resource};
+use server_scheduler::{
+    Extender, ExtenderArgs, ExtenderCall, ExtenderResult, Pod, Preemption, Resource,
+};
 
 use crate::options::Options;
 
@@ -64,10 +66,13 @@ pub(super) async fn call_extenders(
     ExtenderCall { pod, extenders, args }: ExtenderCall,
 ) -> Result<ExtenderResult, String> {
     let pod = read_pod(options, &pod);
-    let clients: Vec<_> = extenders.into_iter().map(|position| Client::new(options, position)).collect();
+    let clients: Vec<_> =
+        extenders.into_iter().map(|position| Client::new(options, position)).collect();
     match args {
         ExtenderArgs::Nodes(nodes) => filter_and_prioritize(&clients, &pod, nodes).await,
-        ExtenderArgs::Preemptions(candidates) => process_preemption(&clients, &pod, candidates).await,
+        ExtenderArgs::Preemptions(candidates) => {
+            process_preemption(&clients, &pod, candidates).await
+        }
     }
 }
 
@@ -78,29 +83,40 @@ async fn filter_and_prioritize(
 ) -> Result<ExtenderResult, String> {
     let mut rejected = BTreeMap::new();
     for client in clients.iter().filter(|client| !client.config.filter_verb.is_empty()) {
-        let Some(answer) = client.ask(&client.config.filter_verb, client.node_args(pod, &nodes)).await? else {
+        let Some(answer) =
+            client.ask(&client.config.filter_verb, client.node_args(pod, &nodes)).await?
+        else {
             continue;
         };
-        let objects = list(field(field(&answer, "Nodes"), "items")).map(|node| core::Node::of(node).metadata().name());
+        let objects = list(field(field(&answer, "Nodes"), "items"))
+            .map(|node| core::Node::of(node).metadata().name());
         let passed: BTreeSet<&str> =
             list(field(&answer, "NodeNames")).filter_map(Value::as_str).chain(objects).collect();
         for node in nodes.extract_if(.., |node| !passed.contains(node.as_str())) {
             let reason = |name| field(&answer, name)[node.as_str()].as_str();
             let reason = reason("FailedAndUnresolvableNodes").or_else(|| reason("FailedNodes"));
-            rejected.insert(node, reason.unwrap_or("node(s) were filtered out by an extender").to_owned());
+            rejected.insert(
+                node,
+                reason.unwrap_or("node(s) were filtered out by an extender").to_owned(),
+            );
         }
         if nodes.is_empty() {
             break;
         }
     }
     let mut scores: BTreeMap<Text, i64> = nodes.iter().map(|node| (node.clone(), 0)).collect();
-    for client in clients.iter().filter(|client| !client.config.prioritize_verb.is_empty() && nodes.len() > 1) {
+    for client in
+        clients.iter().filter(|client| !client.config.prioritize_verb.is_empty() && nodes.len() > 1)
+    {
         // A pod can do without scores.
-        let answer =
-            client.post(&client.config.prioritize_verb, client.node_args(pod, &nodes)).await.unwrap_or_default();
+        let answer = client
+            .post(&client.config.prioritize_verb, client.node_args(pod, &nodes))
+            .await
+            .unwrap_or_default();
         for entry in list(&answer) {
             if let Some(sum) = field(entry, "Host").as_str().and_then(|node| scores.get_mut(node)) {
-                *sum += client.config.weight * field(entry, "Score").as_i64().unwrap_or(0).clamp(0, SCORE_LIMIT);
+                *sum += client.config.weight
+                    * field(entry, "Score").as_i64().unwrap_or(0).clamp(0, SCORE_LIMIT);
             }
         }
     }
@@ -115,16 +131,25 @@ async fn process_preemption(
     pod: &Value,
     mut candidates: Vec<Preemption>,
 ) -> Result<ExtenderResult, String> {
-    let uids = |candidate: &Preemption| candidate.victims.iter().map(|victim| victim.uid.clone()).collect();
-    let mut approved: BTreeMap<Text, Vec<Text>> = candidates.iter().map(|one| (one.node.clone(), uids(one))).collect();
+    let uids = |candidate: &Preemption| {
+        candidate.victims.iter().map(|victim| victim.uid.clone()).collect()
+    };
+    let mut approved: BTreeMap<Text, Vec<Text>> =
+        candidates.iter().map(|one| (one.node.clone(), uids(one))).collect();
     for client in clients {
-        let Some(answer) = client.ask(&client.config.preempt_verb, client.preemption_args(pod, &candidates)).await?
+        let Some(answer) = client
+            .ask(&client.config.preempt_verb, client.preemption_args(pod, &candidates))
+            .await?
         else {
             continue;
         };
         for candidate in &mut candidates {
-            let pods = list(field(&field(&answer, "NodeNameToMetaVictims")[candidate.node.as_str()], "Pods"));
-            let uids: Vec<Text> = pods.filter_map(|victim| field(victim, "UID").as_str()).map(Text::from).collect();
+            let pods = list(field(
+                &field(&answer, "NodeNameToMetaVictims")[candidate.node.as_str()],
+                "Pods",
+            ));
+            let uids: Vec<Text> =
+                pods.filter_map(|victim| field(victim, "UID").as_str()).map(Text::from).collect();
             candidate.victims.retain(|victim| uids.contains(&victim.uid));
             approved.insert(candidate.node.clone(), uids);
         }
@@ -134,9 +159,19 @@ async fn process_preemption(
 }
 
 /// Lets an extender bind a pod.
-pub(super) async fn bind(options: &Options, position: usize, pod: &Pod, node: &str) -> Result<(), String> {
+pub(super) async fn bind(
+    options: &Options,
+    position: usize,
+    pod: &Pod,
+    node: &str,
+) -> Result<(), String> {
     let client = Client::new(options, position);
-    let args = encode(&BindingArgs { pod_name: &pod.name, pod_namespace: pod.namespace(), pod_uid: &pod.uid, node });
+    let args = encode(&BindingArgs {
+        pod_name: &pod.name,
+        pod_namespace: pod.namespace(),
+        pod_uid: &pod.uid,
+        node,
+    });
     client.post(&client.config.bind_verb, args).await.map(drop)
 }
 
@@ -166,8 +201,8 @@ impl<'a> Client<'a> {
         };
         let endpoint = self.options.scheduler.endpoint(self.position, verb);
         let body = endpoint.post_json(&self.options.api, args, self.config.timeout).await;
-        let answer: Value =
-            api_json::from_slice(&body.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;
+        let answer: Value = api_json::from_slice(&body.map_err(|error| failed(&error))?)
+            .map_err(|error| failed(&error))?;
         match field(&answer, "Error").as_str() {
             None | Some("") => Ok(answer),
             Some(error) => Err(failed(&error)),
@@ -186,15 +221,22 @@ impl<'a> Client<'a> {
 
     fn preemption_args(&self, pod: &Value, candidates: &[Preemption]) -> Vec<u8> {
         let by_node = if self.config.node_cache_capable {
-            VictimsByNode::NodeNameToMetaVictims(victims(candidates, |victim| MetaPod { uid: &victim.uid }))
+            VictimsByNode::NodeNameToMetaVictims(victims(candidates, |victim| MetaPod {
+                uid: &victim.uid,
+            }))
         } else {
-            VictimsByNode::NodeNameToVictims(victims(candidates, |victim| read_pod(self.options, victim)))
+            VictimsByNode::NodeNameToVictims(victims(candidates, |victim| {
+                read_pod(self.options, victim)
+            }))
         };
         encode(&PreemptionArgs { pod, by_node })
     }
 }
 
-fn victims<'a, P>(candidates: &'a [Preemption], describe: impl Fn(&'a Pod) -> P) -> BTreeMap<&'a str, Victims<P>> {
+fn victims<'a, P>(
+    candidates: &'a [Preemption],
+    describe: impl Fn(&'a Pod) -> P,
+) -> BTreeMap<&'a str, Victims<P>> {
     let of_candidate = |Preemption { node, victims, violations }: &'a Preemption| {
         let pods = victims.iter().map(|victim| describe(victim)).collect();
         (node.as_str(), Victims { pods, violations: *violations })
@@ -210,7 +252,10 @@ fn encode(args: &impl Serialize) -> Vec<u8> {
 
 /// The current form of an object.
 pub(super) fn read(options: &Options, resource: Resource, key: &str) -> Option<Value> {
-    api_json::from_slice(&options.store.snapshot().get(format!("{}{key}", resource.prefix()).as_bytes())?.value()).ok()
+    api_json::from_slice(
+        &options.store.snapshot().get(format!("{}{key}", resource.prefix()).as_bytes())?.value(),
+    )
+    .ok()
 }
 
 /// Of a pod that is gone by now, its names: extenders do not expect null.
@@ -224,7 +269,10 @@ fn read_pod(options: &Options, pod: &Pod) -> Value {
 /// A field in any case: Go reads JSON so, and extenders rely on it.
 fn field<'a>(object: &'a Value, name: &str) -> &'a Value {
     let mut fields = object.as_object().into_iter().flatten();
-    fields.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value).unwrap_or_default()
+    fields
+        .find(|(key, _)| key.eq_ignore_ascii_case(name))
+        .map(|(_, value)| value)
+        .unwrap_or_default()
 }
 
 fn list(value: &Value) -> impl Iterator<Item = &Value> {
@@ -247,11 +295,19 @@ mod tests {
         );
         let victims = BTreeMap::from([("n", Victims { pods: vec![pod.clone()], violations: 1 })]);
         assert_eq!(
-            sent(encode(&PreemptionArgs { pod, by_node: VictimsByNode::NodeNameToVictims(victims) })),
+            sent(encode(&PreemptionArgs {
+                pod,
+                by_node: VictimsByNode::NodeNameToVictims(victims)
+            })),
             json!({"Pod": pod, "NodeNameToVictims": {"n": {"Pods": [pod], "NumPDBViolations": 1}}})
         );
         assert_eq!(
-            sent(encode(&BindingArgs { pod_name: "p", pod_namespace: "ns", pod_uid: "u", node: "n" })),
+            sent(encode(&BindingArgs {
+                pod_name: "p",
+                pod_namespace: "ns",
+                pod_uid: "u",
+                node: "n"
+            })),
             json!({"PodName": "p", "PodNamespace": "ns", "PodUID": "u", "Node": "n"})
         );
     }

@@ -32,8 +32,11 @@ impl Scheduling {
         executor: &Arc<Executor>,
         completions: &mpsc::UnboundedSender<Completion>,
     ) -> Self {
-        let dispatcher =
-            Dispatcher { options: options.clone(), executor: executor.clone(), completions: completions.clone() };
+        let dispatcher = Dispatcher {
+            options: options.clone(),
+            executor: executor.clone(),
+            completions: completions.clone(),
+        };
         Self { scheduler, dispatcher: Arc::new(dispatcher), in_flight: 0 }
     }
 
@@ -55,8 +58,10 @@ impl Scheduling {
             return;
         }
         let Executor { runtime, metrics, .. } = &*self.dispatcher.executor;
-        let (start, now, mut turns) = (runtime.now(), self.dispatcher.executor.moment(), 0..REQUESTS_MAX);
-        let may_continue = || turns.next().is_some_and(|turn| turn == 0 || runtime.now() < start + RUN_MAX);
+        let (start, now, mut turns) =
+            (runtime.now(), self.dispatcher.executor.moment(), 0..REQUESTS_MAX);
+        let may_continue =
+            || turns.next().is_some_and(|turn| turn == 0 || runtime.now() < start + RUN_MAX);
         let Decisions { bindings, failures, writes, extender_call, gangs } =
             self.scheduler.schedule(now.steady_us, now.wall_us, may_continue);
         let dispatcher = || self.dispatcher.clone();
@@ -68,7 +73,9 @@ impl Scheduling {
             runtime.spawn(Box::pin(dispatcher().settle(bindings, failures)));
         }
         writes.into_iter().for_each(|writes| runtime.spawn(Box::pin(dispatcher().write(writes))));
-        gangs.into_iter().for_each(|status| runtime.spawn(Box::pin(dispatcher().mark_gang(status))));
+        gangs
+            .into_iter()
+            .for_each(|status| runtime.spawn(Box::pin(dispatcher().mark_gang(status))));
         if let Some(extender_call) = extender_call {
             runtime.spawn(Box::pin(dispatcher().call_extenders(extender_call)));
         }

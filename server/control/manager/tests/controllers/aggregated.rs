@@ -32,7 +32,9 @@ struct Pets {
 
 impl Pets {
     fn add(&mut self, namespace: &str, name: &str, mut metadata: Value) {
-        for (field, value) in [("namespace", namespace), ("name", name), ("uid", name), ("resourceVersion", "r1")] {
+        for (field, value) in
+            [("namespace", namespace), ("name", name), ("uid", name), ("resourceVersion", "r1")]
+        {
             metadata[field] = value.into();
         }
         self.cats.insert(name.to_owned(), metadata);
@@ -46,20 +48,25 @@ impl Pets {
         let path: Vec<&str> = uri.path().split('/').skip(4).collect();
         match (method.as_str(), &path[..]) {
             ("GET", []) => {
-                let cats =
-                    json!({"name": "cats", "kind": "Cat", "namespaced": true, "verbs": ["get", "list", "delete"]});
+                let cats = json!({"name": "cats", "kind": "Cat", "namespaced": true, "verbs": ["get", "list", "delete"]});
                 let birds = json!({"name": "birds", "kind": "Bird", "namespaced": true, "verbs": ["list", "delete"]});
                 Some(json!({"resources": [birds, cats]}))
             }
             _ if self.is_broken => Some(json!({})),
-            ("GET", ["namespaces", _, "cats", name]) => Some(json!({"metadata": self.cats.get(*name)?})),
+            ("GET", ["namespaces", _, "cats", name]) => {
+                Some(json!({"metadata": self.cats.get(*name)?}))
+            }
             ("GET", _) if self.hides_cats => Some(json!({"items": []})),
             ("GET", [.., "cats"]) => {
                 let after = uri.query()?.split_once("continue=").map_or("", |(_, name)| name);
-                let mut cats =
-                    self.cats.iter().filter(|(_, cat)| path.get(1).is_none_or(|home| cat["namespace"] == *home));
+                let mut cats = self
+                    .cats
+                    .iter()
+                    .filter(|(_, cat)| path.get(1).is_none_or(|home| cat["namespace"] == *home));
                 Some(match cats.find(|(name, _)| name.as_str() > after) {
-                    Some((name, cat)) => json!({"metadata": {"continue": name}, "items": [{"metadata": cat}]}),
+                    Some((name, cat)) => {
+                        json!({"metadata": {"continue": name}, "items": [{"metadata": cat}]})
+                    }
                     None => json!({"items": []}),
                 })
             }
@@ -92,7 +99,8 @@ fn cluster_with_pets() -> (Cluster, Arc<Mutex<Pets>>) {
         let answer = if pets.forbidden.is_some_and(|ending| uri.path().ends_with(ending)) {
             Err(StatusCode::FORBIDDEN)
         } else {
-            pets.serve(&method, &uri, &api_json::from_str(&body).unwrap_or_default()).ok_or(StatusCode::NOT_FOUND)
+            pets.serve(&method, &uri, &api_json::from_str(&body).unwrap_or_default())
+                .ok_or(StatusCode::NOT_FOUND)
         };
         async move {
             tokio::time::sleep(delay).await;
@@ -103,13 +111,19 @@ fn cluster_with_pets() -> (Cluster, Arc<Mutex<Pets>>) {
     cluster.add_node("a", "east");
     cluster.add_pod("pets", "a", json!({}));
     cluster.start_pod("pets", "192.0.2.1");
-    cluster.create("services/pets", json!({"spec": {"selector": {"app": "web"}, "ports": [{"port": 443}]}}));
+    cluster.create(
+        "services/pets",
+        json!({"spec": {"selector": {"app": "web"}, "ports": [{"port": 443}]}}),
+    );
     let api = json!({
         "group": "pets.io", "version": "v1", "service": {"namespace": "test", "name": "pets"},
         "insecureSkipTLSVerify": true, "groupPriorityMinimum": 100, "versionPriority": 100,
     });
     cluster.create("apiservices/v1.pets.io", json!({"spec": api}));
-    cluster.set_status("apiservices/v1.pets.io", json!({"conditions": [{"type": "Available", "status": "True"}]}));
+    cluster.set_status(
+        "apiservices/v1.pets.io",
+        json!({"conditions": [{"type": "Available", "status": "True"}]}),
+    );
     (cluster, pets)
 }
 
@@ -162,8 +176,11 @@ fn orphans_are_kept_even_if_their_api_is_down() {
 }
 
 /// A server that is broken, forbidding or slow.
-const FAULTS: [fn(&mut Pets); 3] =
-    [|pets| pets.is_broken = true, |pets| pets.forbidden = Some("/cats"), |pets| pets.delay = Duration::from_secs(20)];
+const FAULTS: [fn(&mut Pets); 3] = [
+    |pets| pets.is_broken = true,
+    |pets| pets.forbidden = Some("/cats"),
+    |pets| pets.delay = Duration::from_secs(20),
+];
 
 #[test]
 fn unhealthy_api_holds_up_no_unrelated_deletion() {
@@ -246,7 +263,11 @@ fn only_404_or_another_uid_proves_an_owner_gone() {
 #[test]
 fn aggregated_owner_orphans_its_dependents() {
     let (cluster, pets) = family();
-    pets.lock().add("test", "tom", json!({"deletionTimestamp": "2027-01-01T00:00:00Z", "finalizers": ["orphan"]}));
+    pets.lock().add(
+        "test",
+        "tom",
+        json!({"deletionTimestamp": "2027-01-01T00:00:00Z", "finalizers": ["orphan"]}),
+    );
     cluster.pass(35);
     assert_eq!(pets.lock().cats.remove("tom").unwrap()["finalizers"], json!([]));
     cluster.pass(25);
@@ -263,7 +284,10 @@ fn namespace_waits_for_its_objects_in_an_aggregated_api() {
     pets.lock().is_broken = true;
     cluster.delete("namespaces/old");
     cluster.pass(10);
-    assert_eq!(cluster.condition("namespaces/old", "NamespaceDeletionDiscoveryFailure"), "True DiscoveryFailed");
+    assert_eq!(
+        cluster.condition("namespaces/old", "NamespaceDeletionDiscoveryFailure"),
+        "True DiscoveryFailed"
+    );
     pets.lock().is_broken = false;
     cluster.pass(10);
     assert_eq!(pets.lock().names(), ["stays"]);

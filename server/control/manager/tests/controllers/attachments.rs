@@ -22,8 +22,10 @@ fn moved_pod() -> Cluster {
     cluster.create("persistentvolumes/disk", volume("1Gi"));
     cluster.create("persistentvolumeclaims/data", claim("1Gi"));
     cluster.add_pod("old", "a", mounting());
-    cluster
-        .set_status(&format!("volumeattachments/{}", cluster.names("volumeattachments")[0]), json!({"attached": true}));
+    cluster.set_status(
+        &format!("volumeattachments/{}", cluster.names("volumeattachments")[0]),
+        json!({"attached": true}),
+    );
     assert_eq!(cluster.get("nodes/a")["status"]["volumesAttached"][0]["name"], UNIQUE_NAME);
     cluster.set_status("nodes/a", json!({"volumesInUse": [UNIQUE_NAME]}));
     cluster.add_pod("new", "b", mounting());

@@ -13,8 +13,10 @@ fn a_failed_request_goes_after_an_hour_and_a_pending_one_stays() {
     let request = json!({"spec": {"request": REQUEST, "signerName": "example.com/a", "usages": ["client auth"]}});
     cluster.create("certificatesigningrequests/failed", request.clone());
     cluster.create("certificatesigningrequests/pending", request);
-    cluster
-        .set_status("certificatesigningrequests/failed", json!({"conditions": [{"type": "Failed", "status": "True"}]}));
+    cluster.set_status(
+        "certificatesigningrequests/failed",
+        json!({"conditions": [{"type": "Failed", "status": "True"}]}),
+    );
     cluster.pass(3590);
     assert_eq!(cluster.names("certificatesigningrequests"), ["failed", "pending"]);
     cluster.pass(20);

@@ -22,7 +22,8 @@ thread_local!(static MISSED_WORK: RefCell<Vec<MissedWork>> = const { RefCell::ne
 
 fn now_us() -> i64 {
     thread_local!(static START: tokio::time::Instant = tokio::time::Instant::now());
-    1_800_000_000_000_000 + i64::try_from(START.with(tokio::time::Instant::elapsed).as_micros()).unwrap()
+    1_800_000_000_000_000
+        + i64::try_from(START.with(tokio::time::Instant::elapsed).as_micros()).unwrap()
 }
 
 impl Runtime for VirtualTime {
@@ -98,9 +99,12 @@ impl Drop for Cluster {
 
 fn address(path: &str) -> Address {
     let (plural, name) = path.split_once('/').unwrap_or((path, ""));
-    let (group, plural, namespace) = match registry::KINDS.iter().find(|kind| kind.plural == plural) {
+    let (group, plural, namespace) = match registry::KINDS.iter().find(|kind| kind.plural == plural)
+    {
         Some(kind) if plural == "leases" => (kind.group, kind.plural, "kube-node-lease"),
-        Some(kind) => (kind.stored().group, kind.plural, if kind.namespaced() { "test" } else { "" }),
+        Some(kind) => {
+            (kind.stored().group, kind.plural, if kind.namespaced() { "test" } else { "" })
+        }
         None if plural == "widgets" => ("example.com", "widgets", "test"),
         None => panic!("no resource {plural}"),
     };
@@ -113,7 +117,11 @@ impl Cluster {
     }
 
     pub(crate) fn with_scheduler(scheduler: SchedulerOptions, dialer: Arc<dyn Dialer>) -> Self {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .build()
+            .unwrap();
         let store = Solo::new();
         let config = Config::new(Arc::new(TestKeyring), Arc::new(NoTokens), String::new());
         let options = Options {
@@ -173,7 +181,11 @@ impl Cluster {
                 deadline: VirtualTime.now() + Duration::from_secs(3600),
                 trusted: false,
             };
-            self.options.api.call(&caller, &address(path), verb).await.map_err(|status| status.message)?;
+            self.options
+                .api
+                .call(&caller, &address(path), verb)
+                .await
+                .map_err(|status| status.message)?;
             for _ in 0..20 {
                 let before = self.options.store.snapshot().revision();
                 tokio::time::sleep(Duration::from_millis(100)).await;
@@ -214,35 +226,56 @@ impl Cluster {
 
     #[track_caller]
     pub(crate) fn set_status(&self, path: &str, status: Value) {
-        self.call(path, Verb::Merge { subresource: "status", patch: json!({"status": status}), at: None });
+        self.call(
+            path,
+            Verb::Merge { subresource: "status", patch: json!({"status": status}), at: None },
+        );
     }
 
     /// Deletes without a grace period.
     #[track_caller]
     pub(crate) fn delete(&self, path: &str) {
-        self.call(path, Verb::Delete { uid: None, at: None, grace_period_s: Some(0), propagation: None });
+        self.call(
+            path,
+            Verb::Delete { uid: None, at: None, grace_period_s: Some(0), propagation: None },
+        );
     }
 
     #[track_caller]
     pub(crate) fn delete_with_policy(&self, path: &str, policy: &'static str) {
-        self.call(path, Verb::Delete { uid: None, at: None, grace_period_s: None, propagation: Some(policy) });
+        self.call(
+            path,
+            Verb::Delete { uid: None, at: None, grace_period_s: None, propagation: Some(policy) },
+        );
     }
 
     pub(crate) fn list(&self, plural: &str) -> Vec<Value> {
         let Address { group, plural, namespace, .. } = address(plural);
-        let prefix = format!("/registry/{}/{plural}/{namespace}", if group.is_empty() { "core" } else { group });
+        let prefix = format!(
+            "/registry/{}/{plural}/{namespace}",
+            if group.is_empty() { "core" } else { group }
+        );
         let snapshot = self.options.store.snapshot();
-        snapshot.range(prefix.as_bytes(), None).map(|entry| api_json::from_slice(&entry.value()).unwrap()).collect()
+        snapshot
+            .range(prefix.as_bytes(), None)
+            .map(|entry| api_json::from_slice(&entry.value()).unwrap())
+            .collect()
     }
 
     pub(crate) fn names(&self, plural: &str) -> Vec<String> {
-        self.list(plural).iter().map(|object| text(&object["metadata"], "name").to_owned()).collect()
+        self.list(plural)
+            .iter()
+            .map(|object| text(&object["metadata"], "name").to_owned())
+            .collect()
     }
 
     /// An object; null when it does not exist.
     pub(crate) fn get(&self, path: &str) -> Value {
         let name = address(path).name;
-        self.list(path).into_iter().find(|object| object["metadata"]["name"] == name).unwrap_or_default()
+        self.list(path)
+            .into_iter()
+            .find(|object| object["metadata"]["name"] == name)
+            .unwrap_or_default()
     }
 
     pub(crate) fn is_terminating(&self, path: &str) -> bool {
@@ -252,7 +285,9 @@ impl Cluster {
     /// Status and reason of a condition; empty when the object lacks it.
     pub(crate) fn condition(&self, path: &str, kind: &str) -> String {
         let object = self.get(path);
-        let found = items(&object["status"], "conditions").iter().find(|condition| condition["type"] == kind);
+        let found = items(&object["status"], "conditions")
+            .iter()
+            .find(|condition| condition["type"] == kind);
         found
             .map(|one| format!("{} {}", text(one, "status"), text(one, "reason")).trim().to_owned())
             .unwrap_or_default()
@@ -267,9 +302,11 @@ impl Cluster {
     /// Registers a ready node. It has no Lease, so its status stands.
     pub(crate) fn add_node(&self, name: &str, zone: &str) {
         let labels = json!({"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": zone});
-        let status =
-            json!({"capacity": {"cpu": "4", "pods": "110"}, "conditions": [{"type": "Ready", "status": "True"}]});
-        self.create(&format!("nodes/{name}"), json!({"metadata": {"labels": labels}, "status": status}));
+        let status = json!({"capacity": {"cpu": "4", "pods": "110"}, "conditions": [{"type": "Ready", "status": "True"}]});
+        self.create(
+            &format!("nodes/{name}"),
+            json!({"metadata": {"labels": labels}, "status": status}),
+        );
     }
 
     /// Creates a pod with the label `app: web` on a node.
@@ -279,7 +316,10 @@ impl Cluster {
         if spec["containers"].is_null() {
             spec["containers"] = json!([{"name": "main", "image": "web"}]);
         }
-        self.create(&format!("pods/{name}"), json!({"metadata": {"labels": {"app": "web"}}, "spec": spec}));
+        self.create(
+            &format!("pods/{name}"),
+            json!({"metadata": {"labels": {"app": "web"}}, "spec": spec}),
+        );
     }
 
     /// Reports a pod ready, as its kubelet would.
@@ -291,7 +331,10 @@ impl Cluster {
 
     /// Reports the condition Ready of a node.
     pub(crate) fn set_ready(&self, node: &str, status: &str) {
-        self.set_status(&format!("nodes/{node}"), json!({"conditions": [{"type": "Ready", "status": status}]}));
+        self.set_status(
+            &format!("nodes/{node}"),
+            json!({"conditions": [{"type": "Ready", "status": status}]}),
+        );
     }
 
     /// Declares that a node is shut down.

@@ -35,7 +35,9 @@ fn owned_by(cluster: &Cluster, path: &str) -> Value {
 
 #[test]
 fn deletion_cascades_through_custom_objects() {
-    for (deleted, fails_over) in [("widgets/root", false), ("widgets/root", true), (DEFINITION, false)] {
+    for (deleted, fails_over) in
+        [("widgets/root", false), ("widgets/root", true), (DEFINITION, false)]
+    {
         let mut cluster = cluster_with_widget();
         cluster.create("configmaps/child", json!({"metadata": owned_by(&cluster, "widgets/root")}));
         cluster.create("widgets/grandchild", widget(owned_by(&cluster, "configmaps/child")));
@@ -45,7 +47,11 @@ fn deletion_cascades_through_custom_objects() {
         assert_eq!(cluster.names("widgets"), ["grandchild", "root"]);
         cluster.delete(deleted);
         cluster.pass(10);
-        assert_eq!((cluster.list("widgets").len(), cluster.get("configmaps/child")), (0, Value::Null), "{deleted}");
+        assert_eq!(
+            (cluster.list("widgets").len(), cluster.get("configmaps/child")),
+            (0, Value::Null),
+            "{deleted}"
+        );
     }
 }
 
@@ -56,7 +62,10 @@ fn namespace_waits_for_its_custom_objects() {
     cluster.delete("namespaces/test");
     cluster.pass(3);
     assert_eq!(cluster.names("widgets"), ["held"]);
-    assert_eq!(cluster.condition("namespaces/test", "NamespaceFinalizersRemaining"), "True SomeFinalizersRemain");
+    assert_eq!(
+        cluster.condition("namespaces/test", "NamespaceFinalizersRemaining"),
+        "True SomeFinalizersRemain"
+    );
     cluster.patch("widgets/held", json!({"metadata": {"finalizers": null}}));
     assert_eq!(cluster.get("namespaces/test"), Value::Null);
 }
@@ -67,10 +76,14 @@ fn budgets_and_autoscalers_use_a_custom_scale() {
     cluster.add_node("a", "east");
     cluster.add_pod("web", "a", json!({}));
     cluster.patch("pods/web", json!({"metadata": owned_by(&cluster, "widgets/root")}));
-    cluster.create("poddisruptionbudgets/web", json!({"spec": {"selector": {}, "maxUnavailable": 1}}));
+    cluster
+        .create("poddisruptionbudgets/web", json!({"spec": {"selector": {}, "maxUnavailable": 1}}));
     assert_eq!(cluster.get("poddisruptionbudgets/web")["status"]["expectedPods"], 4);
     let target = json!({"apiVersion": "example.com/v1", "kind": "Widget", "name": "root"});
-    cluster.create("horizontalpodautoscalers/web", json!({"spec": {"scaleTargetRef": target, "maxReplicas": 2}}));
+    cluster.create(
+        "horizontalpodautoscalers/web",
+        json!({"spec": {"scaleTargetRef": target, "maxReplicas": 2}}),
+    );
     assert_eq!(cluster.get("widgets/root")["spec"]["size"], 2);
     assert_eq!(cluster.get("poddisruptionbudgets/web")["status"]["expectedPods"], 2);
 }

@@ -8,16 +8,30 @@ use crate::cluster::Cluster;
 fn pod_with_device() -> (Cluster, String) {
     let cluster = Cluster::new();
     cluster.add_node("a", "east");
-    cluster.add_pod("train", "a", json!({"resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": "gpu"}]}));
+    cluster.add_pod(
+        "train",
+        "a",
+        json!({"resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": "gpu"}]}),
+    );
     assert_eq!(cluster.events("FailedResourceClaimCreation").len(), 1);
     let request = json!({"name": "gpu", "exactly": {"deviceClassName": "gpu"}});
-    cluster.create("resourceclaimtemplates/gpu", json!({"spec": {"spec": {"devices": {"requests": [request]}}}}));
+    cluster.create(
+        "resourceclaimtemplates/gpu",
+        json!({"spec": {"spec": {"devices": {"requests": [request]}}}}),
+    );
     let [name] = &cluster.names("resourceclaims")[..] else { panic!("not one claim") };
-    assert_eq!(cluster.get("pods/train")["status"]["resourceClaimStatuses"][0]["resourceClaimName"], *name);
+    assert_eq!(
+        cluster.get("pods/train")["status"]["resourceClaimStatuses"][0]["resourceClaimName"],
+        *name
+    );
     let claim = format!("resourceclaims/{name}");
     assert!(cluster.get(&claim)["metadata"]["ownerReferences"][0]["blockOwnerDeletion"].is_null());
-    cluster.patch(&claim, json!({"metadata": {"finalizers": ["resource.kubernetes.io/delete-protection"]}}));
-    let device = json!({"request": "gpu", "driver": "gpu.example.com", "pool": "a", "device": "gpu-0"});
+    cluster.patch(
+        &claim,
+        json!({"metadata": {"finalizers": ["resource.kubernetes.io/delete-protection"]}}),
+    );
+    let device =
+        json!({"request": "gpu", "driver": "gpu.example.com", "pool": "a", "device": "gpu-0"});
     cluster.set_status(&claim, json!({"allocation": {"devices": {"results": [device]}}}));
     (cluster, claim)
 }

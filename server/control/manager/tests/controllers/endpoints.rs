@@ -24,7 +24,11 @@ fn cluster_with_pods(nodes: &[&str]) -> Cluster {
 /// A field of each endpoint.
 fn each(cluster: &Cluster, pointer: &str) -> Vec<Value> {
     let slices = cluster.list("endpointslices");
-    slices.iter().flat_map(|slice| items(slice, "endpoints")).filter_map(|one| one.pointer(pointer).cloned()).collect()
+    slices
+        .iter()
+        .flat_map(|slice| items(slice, "endpoints"))
+        .filter_map(|one| one.pointer(pointer).cloned())
+        .collect()
 }
 
 #[test]
@@ -35,7 +39,10 @@ fn endpoints_follow_labels_selectors_and_readiness() {
     cluster.delete("services/twin");
     cluster.set_ready("b", "Unknown");
     assert_eq!(each(&cluster, "/conditions/ready"), [true, false]);
-    assert_eq!(cluster.get("endpoints/web")["subsets"][0]["notReadyAddresses"][0]["ip"], "10.0.0.2");
+    assert_eq!(
+        cluster.get("endpoints/web")["subsets"][0]["notReadyAddresses"][0]["ip"],
+        "10.0.0.2"
+    );
     cluster.fail_over();
     cluster.patch("pods/web-1", json!({"metadata": {"labels": {"app": "canary"}}}));
     assert_eq!(each(&cluster, "/addresses/0"), ["10.0.0.2"]);
@@ -73,14 +80,21 @@ fn restored_slices_are_deleted_and_foreign_ones_stay() {
 #[test]
 fn named_port_may_differ_from_pod_to_pod() {
     let cluster = cluster_with_pods(&[]);
-    cluster.create("services/web", with_spec(service(), json!({"ports": [{"port": 80, "targetPort": "http"}]})));
+    cluster.create(
+        "services/web",
+        with_spec(service(), json!({"ports": [{"port": 80, "targetPort": "http"}]})),
+    );
     for port in [81, 82] {
         let container = json!({"name": "main", "image": "web", "ports": [{"name": "http", "containerPort": port}]});
         cluster.add_pod(&format!("web-{port}"), "a", json!({"containers": [container]}));
         cluster.start_pod(&format!("web-{port}"), &format!("10.0.0.{port}"));
     }
     let target = |slice: &Value| {
-        format!("{}:{}", slice["endpoints"][0]["addresses"][0].as_str().unwrap(), slice["ports"][0]["port"])
+        format!(
+            "{}:{}",
+            slice["endpoints"][0]["addresses"][0].as_str().unwrap(),
+            slice["ports"][0]["port"]
+        )
     };
     let mut targets: Vec<String> = cluster.list("endpointslices").iter().map(target).collect();
     targets.sort();
@@ -93,7 +107,8 @@ fn change_of_one_pod_rewrites_one_slice() {
     cluster.create("services/web", service());
     let before = cluster.list("endpointslices");
     cluster.delete("pods/web-1");
-    let unchanged = cluster.list("endpointslices").iter().filter(|slice| before.contains(slice)).count();
+    let unchanged =
+        cluster.list("endpointslices").iter().filter(|slice| before.contains(slice)).count();
     assert_eq!((before.len(), unchanged, each(&cluster, "/addresses/0").len()), (2, 1, 101));
 }
 
@@ -101,10 +116,15 @@ fn change_of_one_pod_rewrites_one_slice() {
 fn a_full_slice_follows_pod_node_service_and_its_own_changes() {
     let cluster = cluster_with_pods(&["a"; 100]);
     cluster.create("services/web", service());
-    let count = |pointer: &str, value: Value| each(&cluster, pointer).iter().filter(|one| **one == value).count();
+    let count = |pointer: &str, value: Value| {
+        each(&cluster, pointer).iter().filter(|one| **one == value).count()
+    };
     cluster.set_status("pods/web-7", json!({"conditions": [{"type": "Ready", "status": "False"}]}));
     assert_eq!(count("/conditions/ready", json!(true)), 99);
-    cluster.patch("nodes/a", json!({"metadata": {"labels": {"topology.kubernetes.io/zone": "north"}}}));
+    cluster.patch(
+        "nodes/a",
+        json!({"metadata": {"labels": {"topology.kubernetes.io/zone": "north"}}}),
+    );
     assert_eq!(count("/zone", json!("north")), 100);
     cluster.patch("services/web", json!({"spec": {"ports": [{"port": 81}]}}));
     assert_eq!(cluster.list("endpointslices")[0]["ports"][0]["port"], 81);
@@ -122,15 +142,23 @@ fn a_full_slice_follows_pod_node_service_and_its_own_changes() {
 fn hints_follow_traffic_distribution_or_topology_mode() {
     const ZONES: &str = "/hints/forZones/0/name";
     let cluster = cluster_with_pods(&["a", "a", "a", "b"]);
-    cluster.create("services/web", with_spec(service(), json!({"trafficDistribution": "PreferSameNode"})));
+    cluster.create(
+        "services/web",
+        with_spec(service(), json!({"trafficDistribution": "PreferSameNode"})),
+    );
     assert_eq!(each(&cluster, ZONES), ["east", "east", "east", "west"]);
     assert_eq!(each(&cluster, "/hints/forNodes/0/name"), ["a", "a", "a", "b"]);
-    cluster
-        .patch("services/web", json!({"metadata": {"annotations": {"service.kubernetes.io/topology-mode": "Auto"}}}));
+    cluster.patch(
+        "services/web",
+        json!({"metadata": {"annotations": {"service.kubernetes.io/topology-mode": "Auto"}}}),
+    );
     assert_eq!(each(&cluster, ZONES), ["east", "east", "west", "west"]);
     // Three endpoints cannot serve two equal zones evenly.
     cluster.delete("pods/web-1");
-    assert_eq!((each(&cluster, ZONES).len(), cluster.events("TopologyAwareHintsDisabled").len()), (0, 1));
+    assert_eq!(
+        (each(&cluster, ZONES).len(), cluster.events("TopologyAwareHintsDisabled").len()),
+        (0, 1)
+    );
 }
 
 #[test]
@@ -140,12 +168,13 @@ fn order_of_ports_and_addresses_needs_no_write() {
     cluster.create("services/web", with_spec(service(), json!({"ports": ports})));
     let reversed = |object: &Value, lists: [&str; 2]| {
         let mut patch = json!({});
-        lists
-            .into_iter()
-            .for_each(|list| patch[list] = items(object, list).iter().rev().cloned().collect::<Vec<_>>().into());
+        lists.into_iter().for_each(|list| {
+            patch[list] = items(object, list).iter().rev().cloned().collect::<Vec<_>>().into()
+        });
         patch
     };
-    let subsets = json!([reversed(&cluster.get("endpoints/web")["subsets"][0], ["ports", "addresses"])]);
+    let subsets =
+        json!([reversed(&cluster.get("endpoints/web")["subsets"][0], ["ports", "addresses"])]);
     cluster.patch("endpoints/web", json!({"subsets": subsets}));
     assert_eq!(cluster.get("endpoints/web")["subsets"], subsets);
     let slice = format!("endpointslices/{}", cluster.names("endpointslices")[0]);

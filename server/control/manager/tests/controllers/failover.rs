@@ -11,8 +11,12 @@ const CONDITION: &str = "trireme.io/SelfFencing";
 /// Renews the Lease of node `a`, with a new time for each `turn`.
 fn renew(cluster: &Cluster, turn: i64) {
     let time = rfc3339_micro(turn);
-    let annotations = json!({"trireme.io/self-fencing": time, "trireme.io/silent-microseconds": null});
-    cluster.patch("leases/a", json!({"metadata": {"annotations": annotations}, "spec": {"renewTime": time}}));
+    let annotations =
+        json!({"trireme.io/self-fencing": time, "trireme.io/silent-microseconds": null});
+    cluster.patch(
+        "leases/a",
+        json!({"metadata": {"annotations": annotations}, "spec": {"renewTime": time}}),
+    );
 }
 
 fn new_cluster() -> Cluster {
@@ -32,8 +36,10 @@ fn add_pod(cluster: &Cluster, name: &str, within: &str, node: &str, spec: Value)
 
 /// Reports that a pod runs, with the node's answer if it gives one.
 fn start(cluster: &Cluster, name: &str, answer: Option<&str>) {
-    let conditions: Vec<_> = answer.iter().map(|status| json!({"type": CONDITION, "status": status})).collect();
-    let status = json!({"phase": "Running", "startTime": "2026-01-01T00:00:00Z", "conditions": conditions});
+    let conditions: Vec<_> =
+        answer.iter().map(|status| json!({"type": CONDITION, "status": status})).collect();
+    let status =
+        json!({"phase": "Running", "startTime": "2026-01-01T00:00:00Z", "conditions": conditions});
     cluster.set_status(&format!("pods/{name}"), status);
 }
 
@@ -125,14 +131,16 @@ fn a_pod_with_a_finalizer_fails_as_disrupted() {
 #[test]
 fn a_mounted_volume_follows_if_its_driver_revokes_access() {
     let cluster = new_cluster();
-    let managed =
-        json!({"metadata": {"annotations": {"volumes.kubernetes.io/controller-managed-attach-detach": "true"}}});
+    let managed = json!({"metadata": {"annotations": {"volumes.kubernetes.io/controller-managed-attach-detach": "true"}}});
     ["nodes/a", "nodes/b"].iter().for_each(|node| cluster.patch(node, managed.clone()));
     cluster.create("persistentvolumes/disk", volume("1Gi"));
     cluster.create("persistentvolumeclaims/data", claim("1Gi"));
     add_pod(&cluster, "db", "15s", "a", mounting());
     start(&cluster, "db", Some("True"));
-    cluster.set_status("nodes/a", json!({"volumesInUse": ["kubernetes.io/csi/csi.example.com^handle"]}));
+    cluster.set_status(
+        "nodes/a",
+        json!({"volumesInUse": ["kubernetes.io/csi/csi.example.com^handle"]}),
+    );
     renew(&cluster, 1);
     let attached_to = || cluster.list("volumeattachments")[0]["spec"]["nodeName"].clone();
     cluster.pass(12);
@@ -141,7 +149,8 @@ fn a_mounted_volume_follows_if_its_driver_revokes_access() {
     assert_eq!(attached_to(), "a");
     cluster.create("csidrivers/csi.example.com", json!({"spec": {}}));
     assert_eq!(attached_to(), "a");
-    let revoking = json!({"metadata": {"annotations": {"trireme.io/detach-revokes-access": "true"}}});
+    let revoking =
+        json!({"metadata": {"annotations": {"trireme.io/detach-revokes-access": "true"}}});
     cluster.patch("csidrivers/csi.example.com", revoking);
     assert_eq!(attached_to(), "b");
 }
@@ -149,7 +158,8 @@ fn a_mounted_volume_follows_if_its_driver_revokes_access() {
 #[test]
 fn the_failover_time_is_checked_and_cannot_change() {
     let cluster = with_fenced_pod();
-    let annotated = |value: Value| json!({"metadata": {"annotations": {"trireme.io/failover-within": value}}});
+    let annotated =
+        |value: Value| json!({"metadata": {"annotations": {"trireme.io/failover-within": value}}});
     for (value, expected) in [
         (json!("5s"), "Invalid value: \"5s\": must be a duration from 15s to 24h"),
         (json!("20s"), "may not remove or update the failover time"),

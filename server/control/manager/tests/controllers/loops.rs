@@ -9,8 +9,7 @@ const THROTTLED: &str = "ReconcileThrottled";
 
 /// Sets a field of ReplicaSets in an operation.
 fn mutate_replica_sets(cluster: &Cluster, operation: &str, path: &str, value: &str) {
-    let rule =
-        json!({"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": [operation], "resources": ["replicasets"]});
+    let rule = json!({"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": [operation], "resources": ["replicasets"]});
     let expression = format!("[JSONPatch{{op: 'add', path: '{path}', value: {value}}}]");
     let spec = json!({
         "matchConstraints": {"resourceRules": [rule]}, "reinvocationPolicy": "Never",
@@ -25,7 +24,10 @@ fn pods_that_are_evicted_at_once_are_replaced_slowly() {
     let cluster = Cluster::new();
     cluster.add_node("a", "east");
     cluster.patch("nodes/a", json!({"spec": {"taints": [{"key": "k", "effect": "NoExecute"}]}}));
-    cluster.create("replicasets/web", with_spec(workload(json!({"nodeName": "a"})), json!({"replicas": 3})));
+    cluster.create(
+        "replicasets/web",
+        with_spec(workload(json!({"nodeName": "a"})), json!({"replicas": 3})),
+    );
     cluster.pass(10);
     let pods = cluster.list("pods").len();
     assert!((80..=95).contains(&pods), "56 at once and 3 a second, not {pods}");
@@ -53,7 +55,8 @@ fn request_that_is_reverted_is_repeated_once_a_second() {
     mutate_replica_sets(&cluster, "UPDATE", "/spec/replicas", "1");
     cluster.patch("deployments/web", json!({"spec": {"replicas": 2}}));
     cluster.pass(10);
-    let attempts = cluster.list("events").iter().filter_map(|event| event["count"].as_i64()).max().unwrap();
+    let attempts =
+        cluster.list("events").iter().filter_map(|event| event["count"].as_i64()).max().unwrap();
     assert!((28..=33).contains(&attempts), "20 at once and 1 a second, not {attempts}");
     assert_eq!(cluster.events(THROTTLED).len(), 1);
     cluster.delete("mutatingadmissionpolicybindings/p");

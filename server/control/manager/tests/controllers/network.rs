@@ -36,7 +36,10 @@ fn nodes_get_subnets_of_their_own_while_any_is_free() {
 fn a_deleted_range_stays_while_a_service_needs_it() {
     let cluster = Cluster::new();
     cluster.create("servicecidrs/more", json!({"spec": {"cidrs": ["10.97.0.0/28"]}}));
-    cluster.create("services/web", json!({"spec": {"clusterIP": "10.97.0.5", "ports": [{"port": 80}]}}));
+    cluster.create(
+        "services/web",
+        json!({"spec": {"clusterIP": "10.97.0.5", "ports": [{"port": 80}]}}),
+    );
     assert_eq!(cluster.condition("servicecidrs/more", "Ready").trim(), "True");
     cluster.delete("servicecidrs/more");
     cluster.pass(20);
@@ -49,11 +52,18 @@ fn a_deleted_range_stays_while_a_service_needs_it() {
 #[test]
 fn a_service_gets_and_releases_a_second_address() {
     let cluster = Cluster::new();
-    cluster.patch("servicecidrs/kubernetes", json!({"spec": {"cidrs": ["10.96.0.0/16", "fd96::/127"]}}));
-    cluster.create("services/web", json!({"spec": {"clusterIP": "10.96.0.5", "ports": [{"port": 80}]}}));
-    for (policy, addresses) in
-        [("PreferDualStack", json!(["10.96.0.5", "fd96::1"])), ("SingleStack", json!(["10.96.0.5"]))]
-    {
+    cluster.patch(
+        "servicecidrs/kubernetes",
+        json!({"spec": {"cidrs": ["10.96.0.0/16", "fd96::/127"]}}),
+    );
+    cluster.create(
+        "services/web",
+        json!({"spec": {"clusterIP": "10.96.0.5", "ports": [{"port": 80}]}}),
+    );
+    for (policy, addresses) in [
+        ("PreferDualStack", json!(["10.96.0.5", "fd96::1"])),
+        ("SingleStack", json!(["10.96.0.5"])),
+    ] {
         cluster.patch("services/web", json!({"spec": {"ipFamilyPolicy": policy}}));
         assert_eq!(cluster.get("services/web")["spec"]["clusterIPs"], addresses);
         assert_eq!(cluster.get("ipaddresses/fd96::1")["metadata"]["name"], addresses[1]);

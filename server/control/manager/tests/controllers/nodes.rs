@@ -11,8 +11,15 @@ use crate::workloads::workload;
 
 /// The nodes with a NoExecute taint.
 fn evicting(cluster: &Cluster) -> Vec<Value> {
-    let evicts = |node: &&Value| items(&node["spec"], "taints").iter().any(|taint| taint["effect"] == "NoExecute");
-    cluster.list("nodes").iter().filter(evicts).map(|node| node["metadata"]["name"].clone()).collect()
+    let evicts = |node: &&Value| {
+        items(&node["spec"], "taints").iter().any(|taint| taint["effect"] == "NoExecute")
+    };
+    cluster
+        .list("nodes")
+        .iter()
+        .filter(evicts)
+        .map(|node| node["metadata"]["name"].clone())
+        .collect()
 }
 
 /// Nodes whose first letter is their zone.
@@ -120,7 +127,10 @@ fn a_short_outage_changes_endpoints_and_no_pod() {
     let cluster = cluster_of(&["a1"]);
     cluster.add_pod("db", "a1", json!({}));
     cluster.start_pod("db", "10.0.0.1");
-    cluster.create("services/db", json!({"spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]}}));
+    cluster.create(
+        "services/db",
+        json!({"spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]}}),
+    );
     let endpoint = || cluster.list("endpointslices")[0]["endpoints"][0]["conditions"].clone();
     let pod = cluster.get("pods/db");
 
@@ -140,9 +150,12 @@ fn budgets_and_scale_downs_spare_the_last_reachable_pod() {
         cluster.add_pod(name, node, json!({}));
         cluster.start_pod(name, ip);
     }
-    cluster.create("poddisruptionbudgets/web", json!({"spec": {"selector": {}, "minAvailable": 1}}));
-    let allowed = || cluster.get("poddisruptionbudgets/web")["status"]["disruptionsAllowed"].clone();
-    let lost = json!({"conditions": suspected_conditions(Node::of(&cluster.get("nodes/a2")), 0).json()});
+    cluster
+        .create("poddisruptionbudgets/web", json!({"spec": {"selector": {}, "minAvailable": 1}}));
+    let allowed =
+        || cluster.get("poddisruptionbudgets/web")["status"]["disruptionsAllowed"].clone();
+    let lost =
+        json!({"conditions": suspected_conditions(Node::of(&cluster.get("nodes/a2")), 0).json()});
     cluster.set_status("nodes/a2", lost.clone());
     assert_eq!(allowed(), 0);
     cluster.set_ready("a2", "True");
@@ -160,7 +173,10 @@ fn budgets_and_scale_downs_spare_the_last_reachable_pod() {
 fn disruption_without_a_deletion_is_withdrawn() {
     let cluster = cluster_of(&["a1"]);
     cluster.add_pod("web", "a1", json!({}));
-    cluster.set_status("pods/web", json!({"conditions": [{"type": "DisruptionTarget", "status": "True"}]}));
+    cluster.set_status(
+        "pods/web",
+        json!({"conditions": [{"type": "DisruptionTarget", "status": "True"}]}),
+    );
     cluster.pass(115);
     assert_eq!(cluster.condition("pods/web", "DisruptionTarget"), "True");
     cluster.pass(10);
@@ -171,7 +187,8 @@ fn disruption_without_a_deletion_is_withdrawn() {
 fn cache_ttl_grows_with_the_cluster() {
     let cluster = Cluster::new();
     (1..=101).for_each(|number| cluster.add_node(&format!("n{number}"), "a"));
-    let ttl = |path| cluster.get(path)["metadata"]["annotations"]["node.alpha.kubernetes.io/ttl"].clone();
+    let ttl =
+        |path| cluster.get(path)["metadata"]["annotations"]["node.alpha.kubernetes.io/ttl"].clone();
     assert_eq!(["nodes/n100", "nodes/n101"].map(ttl), ["0", "15"]);
 }
 
@@ -179,9 +196,13 @@ fn cache_ttl_grows_with_the_cluster() {
 fn a_grace_period_spans_leaders_and_pauses_without_a_quorum() {
     let cluster = cluster_of(&["a1"]);
     cluster.create("leases/a1", json!({}));
-    for (role, seconds) in
-        [(Role::Leader, 10), (Role::Follower, 10), (Role::CutOff, 600), (Role::Follower, 10), (Role::Leader, 19)]
-    {
+    for (role, seconds) in [
+        (Role::Leader, 10),
+        (Role::Follower, 10),
+        (Role::CutOff, 600),
+        (Role::Follower, 10),
+        (Role::Leader, 19),
+    ] {
         cluster.set_role(role);
         cluster.pass(seconds);
     }
@@ -193,7 +214,11 @@ fn a_grace_period_spans_leaders_and_pauses_without_a_quorum() {
 #[test]
 fn a_new_leader_counts_a_toleration_from_the_last_taint() {
     let cluster = cluster_of(&["a1"]);
-    cluster.add_pod("p", "a1", json!({"tolerations": [{"key": "k", "effect": "NoExecute", "tolerationSeconds": 100}]}));
+    cluster.add_pod(
+        "p",
+        "a1",
+        json!({"tolerations": [{"key": "k", "effect": "NoExecute", "tolerationSeconds": 100}]}),
+    );
     cluster.set_role(Role::Follower);
     let taint = json!([{"key": "k", "effect": "NoExecute"}]);
     for (taints, seconds) in [(&taint, 50), (&Value::Null, 0), (&taint, 90)] {

@@ -19,7 +19,8 @@ fn usage_follows_pods_the_spec_and_a_new_leader() {
     cluster.fail_over();
     cluster.delete("pods/after");
     cluster.patch(QUOTA, json!({"spec": {"hard": {"count/pods": null, "secrets": "1"}}}));
-    let status = json!({"hard": {"pods": "5", "secrets": "1"}, "used": {"pods": "0", "secrets": "0"}});
+    let status =
+        json!({"hard": {"pods": "5", "secrets": "1"}, "used": {"pods": "0", "secrets": "0"}});
     assert_eq!(cluster.get(QUOTA)["status"], status);
     // That looks like a charge, which is checked later.
     cluster.set_status(QUOTA, json!({"used": {"pods": "3"}}));
@@ -46,7 +47,8 @@ fn new_limits_of_the_same_resources_take_effect() {
     cluster.create(QUOTA, json!({"spec": {"hard": {"pods": "5", "secrets": "5"}}}));
     cluster.create("secrets/a", json!({}));
     cluster.patch(QUOTA, json!({"spec": {"hard": {"secrets": "1"}}}));
-    let status = json!({"hard": {"pods": "5", "secrets": "1"}, "used": {"pods": "0", "secrets": "1"}});
+    let status =
+        json!({"hard": {"pods": "5", "secrets": "1"}, "used": {"pods": "0", "secrets": "1"}});
     assert_eq!(cluster.get(QUOTA)["status"], status);
 }
 
@@ -55,7 +57,10 @@ fn a_controller_gets_as_many_pods_as_fit() {
     let cluster = Cluster::new();
     cluster.create(QUOTA, json!({"spec": {"hard": {"pods": "2"}}}));
     let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
-    cluster.create("replicationcontrollers/web", json!({"spec": {"replicas": 5, "template": template}}));
+    cluster.create(
+        "replicationcontrollers/web",
+        json!({"spec": {"replicas": 5, "template": template}}),
+    );
     cluster.pass(10);
     assert_eq!(cluster.names("pods").len(), 2);
     cluster.patch(QUOTA, json!({"spec": {"hard": {"pods": "4"}}}));

@@ -9,14 +9,20 @@ fn an_aggregated_role_follows_labels_and_selectors() {
     let mut cluster = Cluster::new();
     let add = |cluster: &Cluster, name: &str, team: &str| {
         let rule = json!({"apiGroups": [""], "resources": [name], "verbs": ["get"]});
-        cluster
-            .create(&format!("clusterroles/{name}"), json!({"metadata": {"labels": {"team": team}}, "rules": [rule]}));
+        cluster.create(
+            &format!("clusterroles/{name}"),
+            json!({"metadata": {"labels": {"team": team}}, "rules": [rule]}),
+        );
     };
-    let selecting =
-        |team: &str| json!({"aggregationRule": {"clusterRoleSelectors": [{"matchLabels": {"team": team}}]}});
+    let selecting = |team: &str| json!({"aggregationRule": {"clusterRoleSelectors": [{"matchLabels": {"team": team}}]}});
     let aggregated = |cluster: &Cluster| -> Vec<String> {
         let role = cluster.get("clusterroles/sum");
-        role["rules"].as_array().unwrap().iter().map(|rule| rule["resources"][0].as_str().unwrap().to_owned()).collect()
+        role["rules"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|rule| rule["resources"][0].as_str().unwrap().to_owned())
+            .collect()
     };
 
     add(&cluster, "apples", "red");

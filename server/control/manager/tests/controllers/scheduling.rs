@@ -13,7 +13,8 @@ use crate::cluster::Cluster;
 
 /// A pod that fills a node.
 fn large(mut spec: Value) -> Value {
-    spec["containers"] = json!([{"name": "main", "image": "web", "resources": {"requests": {"cpu": "3"}}}]);
+    spec["containers"] =
+        json!([{"name": "main", "image": "web", "resources": {"requests": {"cpu": "3"}}}]);
     spec
 }
 
@@ -53,8 +54,13 @@ fn devices_are_allocated_for_templates_and_extended_resources() {
     cluster.create("resourceslices/b", json!({"spec": slice}));
     let devices = json!({"requests": [{"name": "r", "exactly": {"deviceClassName": "gpu"}}]});
     cluster.create("resourceclaimtemplates/t", json!({"spec": {"spec": {"devices": devices}}}));
-    cluster.add_pod("first", "", json!({"resourceClaims": [{"name": "c", "resourceClaimTemplateName": "t"}]}));
-    let container = json!({"name": "main", "image": "web", "resources": {"limits": {"d.io/gpu": "1"}}});
+    cluster.add_pod(
+        "first",
+        "",
+        json!({"resourceClaims": [{"name": "c", "resourceClaimTemplateName": "t"}]}),
+    );
+    let container =
+        json!({"name": "main", "image": "web", "resources": {"limits": {"d.io/gpu": "1"}}});
     cluster.add_pod("second", "", json!({"containers": [container]}));
     assert_eq!(
         ["first", "second"].map(|pod| node_of(&cluster, pod)),
@@ -65,7 +71,8 @@ fn devices_are_allocated_for_templates_and_extended_resources() {
     cluster.delete("pods/first");
     cluster.pass(10);
     assert_eq!(node_of(&cluster, "second"), "b", "{:?}", cluster.events("FailedScheduling"));
-    let named = &cluster.get("pods/second")["status"]["extendedResourceClaimStatus"]["resourceClaimName"];
+    let named =
+        &cluster.get("pods/second")["status"]["extendedResourceClaimStatus"]["resourceClaimName"];
     assert_eq!(cluster.names("resourceclaims"), [named.as_str().unwrap()]);
 }
 
@@ -77,7 +84,12 @@ fn a_gang_reports_on_its_group() {
     for name in ["p", "q"] {
         cluster.add_pod(name, "", large(json!({"schedulingGroup": {"podGroupName": "g"}})));
     }
-    let state = || (cluster.condition("podgroups/g", "PodGroupInitiallyScheduled"), cluster.events("Scheduled").len());
+    let state = || {
+        (
+            cluster.condition("podgroups/g", "PodGroupInitiallyScheduled"),
+            cluster.events("Scheduled").len(),
+        )
+    };
     assert_eq!(state(), ("False Unschedulable".to_owned(), 0));
     cluster.add_node("b", "z");
     cluster.pass(10);
@@ -89,7 +101,8 @@ async fn extender(Path(verb): Path<String>, Json(args): Json<Value>) -> Json<Val
     Json(match &*verb {
         "filter" => {
             let nodes = args["Nodes"]["items"].as_array().unwrap().iter();
-            let passed: Value = nodes.filter(|node| node["metadata"]["name"] != "a").cloned().collect();
+            let passed: Value =
+                nodes.filter(|node| node["metadata"]["name"] != "a").cloned().collect();
             json!({"nodes": {"items": passed}, "failedNodes": {"a": "no licence"}})
         }
         "prioritize" => json!([{"Host": "c", "Score": 10}]),
@@ -99,10 +112,15 @@ async fn extender(Path(verb): Path<String>, Json(args): Json<Value>) -> Json<Val
 }
 
 fn with_extenders(mut extenders: Value) -> Cluster {
-    extenders.as_array_mut().unwrap().iter_mut().for_each(|one| one["urlPrefix"] = "http://127.0.0.1/".into());
+    extenders
+        .as_array_mut()
+        .unwrap()
+        .iter_mut()
+        .for_each(|one| one["urlPrefix"] = "http://127.0.0.1/".into());
     let config = json!({"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration", "extenders": extenders});
     let dialer = InProcess(Router::new().route("/{verb}", post(extender)));
-    let cluster = Cluster::with_scheduler(SchedulerOptions::new(&config).unwrap(), Arc::new(dialer));
+    let cluster =
+        Cluster::with_scheduler(SchedulerOptions::new(&config).unwrap(), Arc::new(dialer));
     ["a", "b", "c"].into_iter().for_each(|name| cluster.add_node(name, "z"));
     cluster
 }
@@ -114,18 +132,26 @@ fn extenders_filter_and_score() {
     ["p", "q", "r"].into_iter().for_each(|name| cluster.add_pod(name, "", large(json!({}))));
     assert_eq!(["p", "q", "r"].map(|pod| node_of(&cluster, pod)), ["c", "b", ""]);
     assert!(
-        cluster.events("FailedScheduling")[0].starts_with("0/3 nodes are available: 1 no licence, 2 Insufficient cpu.")
+        cluster.events("FailedScheduling")[0]
+            .starts_with("0/3 nodes are available: 1 no licence, 2 Insufficient cpu.")
     );
 }
 
 #[test]
 fn extenders_vet_preemptions_and_bind() {
-    let cluster = with_extenders(json!([{"preemptVerb": "preempt", "bindVerb": "bind", "nodeCacheCapable": true}]));
+    let cluster = with_extenders(
+        json!([{"preemptVerb": "preempt", "bindVerb": "bind", "nodeCacheCapable": true}]),
+    );
     ["a", "b", "c"].into_iter().for_each(|name| cluster.add_pod(name, name, large(json!({}))));
     add_urgent_pod(&cluster);
-    assert_eq!(["pods/a", "pods/b", "pods/c"].map(|pod| cluster.is_terminating(pod)), [false, true, false]);
+    assert_eq!(
+        ["pods/a", "pods/b", "pods/c"].map(|pod| cluster.is_terminating(pod)),
+        [false, true, false]
+    );
     cluster.delete("pods/b");
     cluster.pass(5);
     assert_eq!(cluster.condition("pods/urgent", "PodScheduled"), "False SchedulerError");
-    assert!(cluster.events("FailedScheduling").iter().any(|message| message.ends_with("not on \"b\"")));
+    assert!(
+        cluster.events("FailedScheduling").iter().any(|message| message.ends_with("not on \"b\""))
+    );
 }

@@ -24,7 +24,8 @@ fn the_first_item_that_names_a_controller_decides() {
         ("job,-job", true),
         ("-job,job", false),
     ] {
-        let names: Vec<_> = selection(flag).controllers().iter().map(|controller| controller.name).collect();
+        let names: Vec<_> =
+            selection(flag).controllers().iter().map(|controller| controller.name).collect();
         for name in ["job-controller", "job-orphan-pod-controller"] {
             assert_eq!(names.contains(&name), expected, "{flag}: {name}");
         }
@@ -39,10 +40,15 @@ fn the_first_item_that_names_a_controller_decides() {
 
 #[test]
 fn endpoints_and_slices_are_turned_off_separately() {
-    for (flag, endpoints, slices) in [("*", 1, 1), ("*,-endpoint", 0, 1), ("*,-endpointslice", 1, 0), ("", 0, 0)] {
+    for (flag, endpoints, slices) in
+        [("*", 1, 1), ("*,-endpoint", 0, 1), ("*,-endpointslice", 1, 0), ("", 0, 0)]
+    {
         let mut cluster = Cluster::new();
         cluster.restart_with(selection(flag), SchedulerOptions::default());
-        cluster.create("services/web", json!({"spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]}}));
+        cluster.create(
+            "services/web",
+            json!({"spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]}}),
+        );
         let counts = (cluster.list("endpoints").len(), cluster.list("endpointslices").len());
         assert_eq!(counts, (endpoints, slices), "{flag}");
     }
@@ -60,8 +66,9 @@ fn without_a_scheduler_pods_stay_as_they_are() {
     cluster.patch("nodes/n1", json!({"metadata": {"labels": {"a": "b"}}}));
     cluster.create("pods/after", json!({"spec": {"containers": [{"name": "c", "image": "i"}]}}));
     cluster.pass(30);
-    let nodes =
-        |cluster: &Cluster| ["pods/before", "pods/after"].map(|pod| cluster.get(pod)["spec"]["nodeName"] == "n1");
+    let nodes = |cluster: &Cluster| {
+        ["pods/before", "pods/after"].map(|pod| cluster.get(pod)["spec"]["nodeName"] == "n1")
+    };
     assert_eq!(nodes(&cluster), [false, false]);
     assert_eq!(cluster.condition("pods/after", "PodScheduled"), "");
     cluster.restart_with(Selection::default(), SchedulerOptions::default());

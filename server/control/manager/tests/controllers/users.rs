@@ -39,13 +39,17 @@ fn controllers_and_scheduler_have_the_users_of_kubernetes() {
         ("endpointslices", "endpointslice-controller"),
     ] {
         let groups = "['system:serviceaccounts', 'system:serviceaccounts:kube-system', 'system:authenticated']";
-        let user = format!("request.userInfo.username == 'system:serviceaccount:kube-system:{account}'");
+        let user =
+            format!("request.userInfo.username == 'system:serviceaccount:kube-system:{account}'");
         require(&cluster, resource, &format!("{user} && request.userInfo.groups == {groups}"));
     }
     require(&cluster, "pods/binding", "request.userInfo.username == 'system:kube-scheduler'");
     cluster.add_node("a", "east");
     cluster.create("daemonsets/web", workload(json!({})));
-    cluster.create("services/web", json!({"spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]}}));
+    cluster.create(
+        "services/web",
+        json!({"spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]}}),
+    );
     assert_eq!(cluster.list("pods")[0]["spec"]["nodeName"], "a");
     assert_eq!(["endpoints", "endpointslices"].map(|plural| cluster.list(plural).len()), [1, 1]);
 }

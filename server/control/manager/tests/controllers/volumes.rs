@@ -56,7 +56,8 @@ fn claim_gets_the_smallest_volume_that_satisfies_it() {
         let path = format!("persistentvolumeclaims/{name}");
         cluster.create(&path, with_spec(claim("2Gi"), fields));
         let claim = cluster.get(&path);
-        let bound = claim["spec"]["volumeName"].as_str().filter(|_| claim["status"]["phase"] == "Bound");
+        let bound =
+            claim["spec"]["volumeName"].as_str().filter(|_| claim["status"]["phase"] == "Bound");
         assert_eq!(bound, expected, "{name}");
     }
     assert_eq!(
@@ -70,7 +71,8 @@ fn one_of_many_waiting_claims_gets_a_new_volume() {
     let cluster = Cluster::new();
     (0..5).for_each(|number| cluster.create(&format!("{CLAIM}-{number}"), claim("1Gi")));
     cluster.create(VOLUME, volume("1Gi"));
-    let bound = cluster.list(CLAIM).into_iter().filter(|claim| claim["spec"]["volumeName"] == "disk");
+    let bound =
+        cluster.list(CLAIM).into_iter().filter(|claim| claim["spec"]["volumeName"] == "disk");
     let uids: Vec<Value> = bound.map(|claim| claim["metadata"]["uid"].clone()).collect();
     assert_eq!(uids, [cluster.get(VOLUME)["spec"]["claimRef"]["uid"].clone()]);
 }
@@ -108,12 +110,21 @@ fn objects_in_use_outlast_their_deletion() {
 fn claim_is_handed_to_an_external_provisioner() {
     let cluster = Cluster::new();
     cluster.create(CLAIM, with_spec(claim("1Gi"), json!({"storageClassName": "cloud"})));
-    assert_eq!(cluster.events("ProvisioningFailed"), ["storageclass.storage.k8s.io \"cloud\" not found"]);
+    assert_eq!(
+        cluster.events("ProvisioningFailed"),
+        ["storageclass.storage.k8s.io \"cloud\" not found"]
+    );
     cluster.create("storageclasses/cloud", json!({"provisioner": "csi.example.com"}));
     let metadata = &cluster.get(CLAIM)["metadata"];
-    assert_eq!(metadata["annotations"]["volume.kubernetes.io/storage-provisioner"], "csi.example.com");
+    assert_eq!(
+        metadata["annotations"]["volume.kubernetes.io/storage-provisioner"],
+        "csi.example.com"
+    );
     let reference = json!({"namespace": "test", "name": "data", "uid": metadata["uid"]});
-    cluster.create(VOLUME, with_spec(volume("1Gi"), json!({"storageClassName": "cloud", "claimRef": reference})));
+    cluster.create(
+        VOLUME,
+        with_spec(volume("1Gi"), json!({"storageClassName": "cloud", "claimRef": reference})),
+    );
     assert_eq!(phases(&cluster), ["Bound", "Bound"]);
     cluster.delete(VOLUME);
     cluster.patch(VOLUME, json!({"metadata": {"finalizers": null}}));
@@ -124,10 +135,16 @@ fn claim_is_handed_to_an_external_provisioner() {
 fn a_node_that_declares_support_gets_local_volumes() {
     let cluster = Cluster::new();
     cluster.add_node("a", "east");
-    cluster.patch("nodes/a", json!({"metadata": {"annotations": {"trireme.io/local-volumes": "/data"}}}));
+    cluster.patch(
+        "nodes/a",
+        json!({"metadata": {"annotations": {"trireme.io/local-volumes": "/data"}}}),
+    );
     cluster.set_status("nodes/a", json!({"declaredFeatures": ["TriremeLocalVolumes"]}));
     cluster.create(CLAIM, claim("1Gi"));
-    cluster.patch(CLAIM, json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "a"}}}));
+    cluster.patch(
+        CLAIM,
+        json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "a"}}}),
+    );
     let name = cluster.names(VOLUME).remove(0);
     assert_eq!(cluster.list(VOLUME)[0]["spec"]["local"]["path"], format!("/data/{name}"));
 }
@@ -137,21 +154,32 @@ fn local_folder_is_provisioned_expanded_and_released() {
     let cluster = Cluster::new();
     cluster.create(CLAIM, claim("1Gi"));
     cluster.add_node("a", "east");
-    cluster.patch("nodes/a", json!({"metadata": {"annotations": {"trireme.io/local-volumes": "/data"}}}));
+    cluster.patch(
+        "nodes/a",
+        json!({"metadata": {"annotations": {"trireme.io/local-volumes": "/data"}}}),
+    );
     assert_eq!(cluster.get(CLAIM)["spec"]["storageClassName"], "local-path");
     assert_eq!((cluster.events("WaitForFirstConsumer").len(), cluster.list(VOLUME).len()), (1, 0));
 
-    cluster.patch(CLAIM, json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "a"}}}));
+    cluster.patch(
+        CLAIM,
+        json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "a"}}}),
+    );
     let name = cluster.names(VOLUME).remove(0);
     assert_eq!(cluster.get(CLAIM)["spec"]["volumeName"], name);
     assert_eq!(cluster.list(VOLUME)[0]["spec"]["hostPath"]["path"], format!("/data/{name}"));
 
-    for (mounts, expected) in [(json!([]), "false"), (json!([{"name": "data", "mountPath": "/v"}]), "true")] {
+    for (mounts, expected) in
+        [(json!([]), "false"), (json!([{"name": "data", "mountPath": "/v"}]), "true")]
+    {
         let mut spec = mounting();
         spec["containers"] = json!([{"name": "main", "image": "db", "volumeMounts": mounts}]);
         cluster.add_pod("db", "a", spec);
         cluster.set_status("pods/db", json!({"phase": "Succeeded"}));
-        assert_eq!(cluster.list(VOLUME)[0]["metadata"]["annotations"]["trireme.io/mounted"], expected);
+        assert_eq!(
+            cluster.list(VOLUME)[0]["metadata"]["annotations"]["trireme.io/mounted"],
+            expected
+        );
         cluster.delete("pods/db");
     }
 
@@ -161,14 +189,18 @@ fn local_folder_is_provisioned_expanded_and_released() {
     let before = cluster.list(VOLUME).remove(0);
     cluster.delete(CLAIM);
     assert_eq!(cluster.list(VOLUME).len(), 0);
-    let released = || cluster.get("nodes/a")["metadata"]["annotations"][format!("released.trireme.io/{name}")].clone();
+    let released = || {
+        cluster.get("nodes/a")["metadata"]["annotations"][format!("released.trireme.io/{name}")]
+            .clone()
+    };
     assert!(released().as_str().is_some_and(|time| time.ends_with('Z')), "{}", released());
 
     // The volume is created again, reserved for a claim of that name: its folder stays.
     let mut spec = before["spec"].clone();
     spec["claimRef"] = json!({"namespace": "test", "name": "data"});
     let metadata = json!({"annotations": before["metadata"]["annotations"]});
-    cluster.create(&format!("persistentvolumes/{name}"), json!({"metadata": metadata, "spec": spec}));
+    cluster
+        .create(&format!("persistentvolumes/{name}"), json!({"metadata": metadata, "spec": spec}));
     assert_eq!(released(), Value::Null);
 }
 
@@ -177,24 +209,30 @@ fn folder_stays_for_a_volume_that_an_administrator_makes() {
     for is_deleted_first in [true, false] {
         let cluster = Cluster::new();
         cluster.add_node("a", "east");
-        cluster.patch("nodes/a", json!({"metadata": {"annotations": {"trireme.io/local-volumes": "/data"}}}));
+        cluster.patch(
+            "nodes/a",
+            json!({"metadata": {"annotations": {"trireme.io/local-volumes": "/data"}}}),
+        );
         cluster.create(CLAIM, claim("1Gi"));
-        cluster.patch(CLAIM, json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "a"}}}));
+        cluster.patch(
+            CLAIM,
+            json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "a"}}}),
+        );
         let name = cluster.names(VOLUME).remove(0);
 
         if is_deleted_first {
             cluster.delete(CLAIM);
         }
         let path = format!("/data/{name}/db/");
-        let spec =
-            json!({"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": path}});
+        let spec = json!({"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": path}});
         cluster.create("persistentvolumes/rescued", json!({"spec": spec}));
         if !is_deleted_first {
             cluster.delete(CLAIM);
         }
         assert_eq!(cluster.names(VOLUME), ["rescued"]);
         assert_eq!(
-            cluster.get("nodes/a")["metadata"]["annotations"][format!("released.trireme.io/{name}")],
+            cluster.get("nodes/a")["metadata"]["annotations"]
+                [format!("released.trireme.io/{name}")],
             Value::Null
         );
     }

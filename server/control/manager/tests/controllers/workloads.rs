@@ -28,13 +28,22 @@ fn refused_pods_are_reported_and_tried_again() {
         cluster.create(&path, workload(json!({"priorityClassName": "high"})));
         let events = cluster.events("FailedCreate");
         assert!(
-            events.first().is_some_and(|message| message.contains("no PriorityClass with name high")),
+            events
+                .first()
+                .is_some_and(|message| message.contains("no PriorityClass with name high")),
             "{events:?}"
         );
-        assert_eq!(cluster.condition(&path, "ReplicaFailure"), if path == WEB { "True FailedCreate" } else { "" });
+        assert_eq!(
+            cluster.condition(&path, "ReplicaFailure"),
+            if path == WEB { "True FailedCreate" } else { "" }
+        );
         cluster.create("priorityclasses/high", json!({"value": 1}));
         cluster.pass(60);
-        assert_eq!((cluster.list("pods").len(), &*cluster.condition(&path, "ReplicaFailure")), (1, ""), "{plural}");
+        assert_eq!(
+            (cluster.list("pods").len(), &*cluster.condition(&path, "ReplicaFailure")),
+            (1, ""),
+            "{plural}"
+        );
     }
 }
 
@@ -60,7 +69,10 @@ fn autoscaler_keeps_its_bounds_without_metrics() {
     const AUTOSCALER: &str = "horizontalpodautoscalers/web";
     let cluster = Cluster::new();
     let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"});
-    cluster.create(AUTOSCALER, json!({"spec": {"scaleTargetRef": target, "minReplicas": 3, "maxReplicas": 5}}));
+    cluster.create(
+        AUTOSCALER,
+        json!({"spec": {"scaleTargetRef": target, "minReplicas": 3, "maxReplicas": 5}}),
+    );
     assert_eq!(cluster.condition(AUTOSCALER, "AbleToScale"), "False FailedGetScale");
     cluster.create(WEB, workload(json!({})));
     cluster.pass(35);
@@ -72,7 +84,8 @@ fn autoscaler_keeps_its_bounds_without_metrics() {
 fn pod_group_outlasts_its_deletion_while_its_pods_run() {
     let cluster = Cluster::new();
     cluster.add_node("a", "east");
-    cluster.create("podgroups/gang", json!({"spec": {"schedulingPolicy": {"gang": {"minCount": 1}}}}));
+    cluster
+        .create("podgroups/gang", json!({"spec": {"schedulingPolicy": {"gang": {"minCount": 1}}}}));
     cluster.add_pod("train", "a", json!({"schedulingGroup": {"podGroupName": "gang"}}));
     cluster.delete("podgroups/gang");
     assert!(cluster.is_terminating("podgroups/gang"));
@@ -82,15 +95,20 @@ fn pod_group_outlasts_its_deletion_while_its_pods_run() {
 
 #[test]
 fn autoscaler_reads_an_aggregated_metrics_api() {
-    let adapter = Router::new().route("/apis/external.metrics.k8s.io/v1beta1", get(async || "{}")).route(
-        "/apis/external.metrics.k8s.io/v1beta1/namespaces/test/queue",
-        get(async || r#"{"items":[{"value":"30"}]}"#),
-    );
-    let cluster = Cluster::with_scheduler(SchedulerOptions::default(), Arc::new(InProcess(adapter)));
+    let adapter =
+        Router::new().route("/apis/external.metrics.k8s.io/v1beta1", get(async || "{}")).route(
+            "/apis/external.metrics.k8s.io/v1beta1/namespaces/test/queue",
+            get(async || r#"{"items":[{"value":"30"}]}"#),
+        );
+    let cluster =
+        Cluster::with_scheduler(SchedulerOptions::default(), Arc::new(InProcess(adapter)));
     cluster.add_node("a", "east");
     cluster.add_pod("adapter", "a", json!({}));
     cluster.start_pod("adapter", "10.0.0.1");
-    cluster.create("services/adapter", json!({"spec": {"selector": {"app": "web"}, "ports": [{"port": 443}]}}));
+    cluster.create(
+        "services/adapter",
+        json!({"spec": {"selector": {"app": "web"}, "ports": [{"port": 443}]}}),
+    );
     let api = json!({
         "group": "external.metrics.k8s.io", "version": "v1beta1", "service": {"namespace": "test", "name": "adapter"},
         "insecureSkipTLSVerify": true, "groupPriorityMinimum": 100, "versionPriority": 100,
@@ -106,8 +124,16 @@ fn autoscaler_reads_an_aggregated_metrics_api() {
     });
     cluster.create("horizontalpodautoscalers/web", json!({"spec": spec}));
     cluster.pass(50);
-    assert_eq!(cluster.get(WEB)["spec"]["replicas"], 3, "{:?}", cluster.events("FailedGetExternalMetric"));
-    assert_eq!(cluster.events("SuccessfulRescale"), ["New size: 3; reason: external metric queue above target"]);
+    assert_eq!(
+        cluster.get(WEB)["spec"]["replicas"],
+        3,
+        "{:?}",
+        cluster.events("FailedGetExternalMetric")
+    );
+    assert_eq!(
+        cluster.events("SuccessfulRescale"),
+        ["New size: 3; reason: external metric queue above target"]
+    );
 }
 
 #[test]
@@ -115,8 +141,10 @@ fn new_deployment_keeps_its_generation_and_has_the_usual_managers() {
     let cluster = Cluster::new();
     cluster.create(WEB, workload(json!({})));
     let managers = |object: &Value| {
-        let mut names: Vec<_> =
-            items(&object["metadata"], "managedFields").iter().map(|one| text(one, "manager")).collect();
+        let mut names: Vec<_> = items(&object["metadata"], "managedFields")
+            .iter()
+            .map(|one| text(one, "manager"))
+            .collect();
         names.sort_unstable();
         names.join(" ")
     };
@@ -132,11 +160,18 @@ fn claims_go_with_an_owner_of_their_template_in_lower_case() {
     let cluster = Cluster::new();
     cluster.create("configmaps/owner", json!({}));
     let owner = json!({"apiVersion": "v1", "kind": "configmap", "name": "owner", "uid": cluster.get("configmaps/owner")["metadata"]["uid"]});
-    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let spec =
+        json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
     let claim = json!({"metadata": {"name": "data", "ownerReferences": [owner]}, "spec": spec});
-    cluster.create("statefulsets/web", with_spec(workload(json!({})), json!({"volumeClaimTemplates": [claim]})));
+    cluster.create(
+        "statefulsets/web",
+        with_spec(workload(json!({})), json!({"volumeClaimTemplates": [claim]})),
+    );
     cluster.patch("statefulsets/web", json!({"spec": {"replicas": 0}}));
-    assert_eq!(cluster.get("persistentvolumeclaims/data-web-0")["metadata"]["ownerReferences"], json!([owner]));
+    assert_eq!(
+        cluster.get("persistentvolumeclaims/data-web-0")["metadata"]["ownerReferences"],
+        json!([owner])
+    );
     cluster.delete("configmaps/owner");
     assert_eq!(cluster.names("persistentvolumeclaims"), [""; 0]);
 }
@@ -162,7 +197,10 @@ fn job_without_labels_has_all_of_its_template() {
     let cluster = Cluster::new();
     let template = &workload(json!({"restartPolicy": "Never"}))["spec"]["template"];
     cluster.create("jobs/bare", json!({"spec": {"template": template}}));
-    cluster.create("jobs/labelled", json!({"metadata": {"labels": {"app": "web"}}, "spec": {"template": template}}));
+    cluster.create(
+        "jobs/labelled",
+        json!({"metadata": {"labels": {"app": "web"}}, "spec": {"template": template}}),
+    );
     let bare = cluster.get("jobs/bare");
     assert_eq!(bare["metadata"]["labels"]["job-name"], "bare");
     assert_eq!(bare["metadata"]["labels"], bare["spec"]["template"]["metadata"]["labels"]);
@@ -172,7 +210,8 @@ fn job_without_labels_has_all_of_its_template() {
 #[test]
 fn refusal_ends_the_creations_of_a_plan() {
     static CALLS: AtomicUsize = AtomicUsize::new(0);
-    let broken = Router::new().route("/", post(async || CALLS.fetch_add(1, Ordering::Relaxed).to_string()));
+    let broken =
+        Router::new().route("/", post(async || CALLS.fetch_add(1, Ordering::Relaxed).to_string()));
     let cluster = Cluster::with_scheduler(SchedulerOptions::default(), Arc::new(InProcess(broken)));
     let rule = json!({"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"]});
     let webhook = json!({
@@ -183,9 +222,13 @@ fn refusal_ends_the_creations_of_a_plan() {
     let spec = json!({"replicas": 500, "podManagementPolicy": "Parallel"});
     cluster.create("statefulsets/web", with_spec(workload(json!({})), spec));
     // Each plan but the first reports the refusal of the one before.
-    let reports = cluster.list("events").into_iter().filter(|event| event["reason"] == "FailedCreate");
+    let reports =
+        cluster.list("events").into_iter().filter(|event| event["reason"] == "FailedCreate");
     let plans = 2 + reports.map(|event| event["count"].as_u64().unwrap()).sum::<u64>() as usize;
-    assert!((16..=16 * plans).contains(&CALLS.load(Ordering::Relaxed)), "{CALLS:?} calls in {plans} plans");
+    assert!(
+        (16..=16 * plans).contains(&CALLS.load(Ordering::Relaxed)),
+        "{CALLS:?} calls in {plans} plans"
+    );
 }
 
 #[test]
@@ -211,21 +254,24 @@ fn revision_of_kubernetes_1_33_is_no_other_template() {
 }
 
 fn roll(cluster: &Cluster, path: &str, version: &str) {
-    cluster.patch(path, json!({"spec": {"template": {"metadata": {"labels": {"version": version}}}}}));
+    cluster
+        .patch(path, json!({"spec": {"template": {"metadata": {"labels": {"version": version}}}}}));
 }
 
 /// Reports the pending pods ready since their creation.
 fn start_pending(cluster: &Cluster) {
     for pod in cluster.list("pods").iter().filter(|pod| pod["status"]["phase"] == "Pending") {
-        let ready =
-            json!({"type": "Ready", "status": "True", "lastTransitionTime": pod["metadata"]["creationTimestamp"]});
+        let ready = json!({"type": "Ready", "status": "True", "lastTransitionTime": pod["metadata"]["creationTimestamp"]});
         let path = format!("pods/{}", text(&pod["metadata"], "name"));
         cluster.set_status(&path, json!({"phase": "Running", "conditions": [ready]}));
     }
 }
 
 fn nodes_of_terminating_pods(cluster: &Cluster) -> Vec<Value> {
-    let pods = cluster.list("pods").into_iter().filter(|pod| pod["metadata"]["deletionTimestamp"].is_string());
+    let pods = cluster
+        .list("pods")
+        .into_iter()
+        .filter(|pod| pod["metadata"]["deletionTimestamp"].is_string());
     pods.map(|pod| pod["spec"]["nodeName"].clone()).collect()
 }
 
@@ -233,8 +279,7 @@ fn nodes_of_terminating_pods(cluster: &Cluster) -> Vec<Value> {
 fn surging_daemon_set_goes_on_after_min_ready_seconds() {
     let cluster = Cluster::new();
     cluster.add_node("a", "east");
-    let spec =
-        json!({"minReadySeconds": 10, "updateStrategy": {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}});
+    let spec = json!({"minReadySeconds": 10, "updateStrategy": {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}});
     cluster.create("daemonsets/web", with_spec(workload(json!({})), spec));
     start_pending(&cluster);
     cluster.pass(20);
@@ -250,10 +295,12 @@ fn surging_daemon_set_goes_on_after_min_ready_seconds() {
 fn daemon_set_keeps_old_pods_when_no_node_can_get_a_new_one() {
     let cluster = Cluster::new();
     cluster.add_node("a", "east");
-    let spec = json!({"updateStrategy": {"rollingUpdate": {"maxSurge": "100%", "maxUnavailable": 0}}});
+    let spec =
+        json!({"updateStrategy": {"rollingUpdate": {"maxSurge": "100%", "maxUnavailable": 0}}});
     cluster.create("daemonsets/web", with_spec(workload(json!({})), spec));
     start_pending(&cluster);
-    cluster.patch("nodes/a", json!({"spec": {"taints": [{"key": "other", "effect": "NoSchedule"}]}}));
+    cluster
+        .patch("nodes/a", json!({"spec": {"taints": [{"key": "other", "effect": "NoSchedule"}]}}));
     roll(&cluster, "daemonsets/web", "2");
     assert_eq!((cluster.list("pods").len(), nodes_of_terminating_pods(&cluster).len()), (1, 0));
 }
@@ -275,14 +322,18 @@ fn stateful_set_counts_its_pods_during_a_foreground_deletion() {
 fn claim_of_a_surplus_pod_changes_its_owner_without_an_event() {
     let cluster = Cluster::new();
     cluster.add_node("a", "east");
-    let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let claim =
+        json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
     let spec = json!({
         "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}],
         "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"},
     });
     cluster.create("statefulsets/web", with_spec(workload(json!({"nodeName": "a"})), spec));
     cluster.patch("statefulsets/web", json!({"spec": {"replicas": 0}}));
-    assert_eq!(cluster.get("persistentvolumeclaims/data-web-0")["metadata"]["ownerReferences"][0]["name"], "web-0");
+    assert_eq!(
+        cluster.get("persistentvolumeclaims/data-web-0")["metadata"]["ownerReferences"][0]["name"],
+        "web-0"
+    );
     assert_eq!(cluster.events("SuccessfulUpdate").len(), 0);
 }
 
@@ -323,7 +374,10 @@ fn change_of_strategy_keeps_the_bounds_of_a_replica_set() {
     let cluster = Cluster::new();
     cluster.create(WEB, workload(json!({})));
     cluster.patch(WEB, json!({"spec": {"strategy": {"rollingUpdate": {"maxSurge": 5}}}}));
-    assert_eq!(cluster.list("replicasets")[0]["metadata"]["annotations"]["deployment.kubernetes.io/max-replicas"], "2");
+    assert_eq!(
+        cluster.list("replicasets")[0]["metadata"]["annotations"]["deployment.kubernetes.io/max-replicas"],
+        "2"
+    );
 }
 
 #[test]
@@ -333,7 +387,12 @@ fn workloads_with_the_longest_names_get_pods() {
             let cluster = Cluster::new();
             cluster.add_node("a", "east");
             cluster.create(&format!("{plural}/{name}"), workload(json!({})));
-            assert_eq!(cluster.list("pods").len(), 1, "{plural}: {:?}", cluster.events("FailedCreate"));
+            assert_eq!(
+                cluster.list("pods").len(),
+                1,
+                "{plural}: {:?}",
+                cluster.events("FailedCreate")
+            );
         }
     }
 }

@@ -94,11 +94,14 @@ impl Cluster {
             return false;
         }
         let index = self.slot(name);
-        let hash = |index: &NodeIndex| xxh3_64_with_seed(self.nodes[*index].node.name.as_bytes(), self.seed);
+        let hash = |index: &NodeIndex| {
+            xxh3_64_with_seed(self.nodes[*index].node.name.as_bytes(), self.seed)
+        };
         if node.is_none() {
             self.order.retain(|other| *other != index);
         } else if !self.nodes[index].exists {
-            self.order.insert(self.order.partition_point(|other| hash(other) < hash(&index)), index);
+            self.order
+                .insert(self.order.partition_point(|other| hash(other) < hash(&index)), index);
         }
         self.count_node(index, -1);
         self.nodes[index].exists = node.is_some();

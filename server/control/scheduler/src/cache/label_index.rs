@@ -51,11 +51,18 @@ impl LabelIndex {
     }
 
     /// The ids with the rarest label that a selector requires, in one namespace or in all. `None` if it requires no label.
-    pub fn candidates(&self, namespace: Option<&str>, selector: &Selector) -> Option<BTreeSet<u128>> {
-        let lists = selector.0.iter().filter_map(|requirement| {
-            let values = required_values(requirement)?.into_iter();
-            Some(values.flat_map(move |value| self.0.range(postings(&requirement.key, value, namespace))))
-        });
+    pub fn candidates(
+        &self,
+        namespace: Option<&str>,
+        selector: &Selector,
+    ) -> Option<BTreeSet<u128>> {
+        let lists =
+            selector.0.iter().filter_map(|requirement| {
+                let values = required_values(requirement)?.into_iter();
+                Some(values.flat_map(move |value| {
+                    self.0.range(postings(&requirement.key, value, namespace))
+                }))
+            });
         let mut lists: Vec<_> = lists.collect();
 
         // The lists advance in turn, so none is read further than the shortest.
@@ -96,10 +103,16 @@ impl<V: Clone + Ord> SelectorIndex<V> {
             if values.len() > VALUES_MAX {
                 values = vec![None];
             }
-            Some(values.into_iter().map(|value| term(scope, &requirement.key, value)).collect::<Vec<_>>())
+            Some(
+                values
+                    .into_iter()
+                    .map(|value| term(scope, &requirement.key, value))
+                    .collect::<Vec<_>>(),
+            )
         });
         let terms = if is_present {
-            let listed = |terms: &Vec<u64>| terms.iter().map(|term| self.0.get(term).len()).sum::<usize>();
+            let listed =
+                |terms: &Vec<u64>| terms.iter().map(|term| self.0.get(term).len()).sum::<usize>();
             choices.min_by_key(listed).unwrap_or_else(|| vec![scope])
         } else {
             choices.flatten().chain([scope]).collect()
@@ -110,9 +123,14 @@ impl<V: Clone + Ord> SelectorIndex<V> {
     }
 
     /// The owners that are listed under one of these labels, and those whose selector requires no label.
-    pub fn candidates<'a>(&self, namespace: &str, labels: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeSet<&V> {
+    pub fn candidates<'a>(
+        &self,
+        namespace: &str,
+        labels: impl Iterator<Item = (&'a str, &'a str)>,
+    ) -> BTreeSet<&V> {
         let scope = xxh3_64(namespace.as_bytes());
-        let terms = labels.flat_map(|(key, value)| [term(scope, key, Some(value)), term(scope, key, None)]);
+        let terms =
+            labels.flat_map(|(key, value)| [term(scope, key, Some(value)), term(scope, key, None)]);
         terms.chain([scope]).flat_map(|term| self.0.get(&term)).collect()
     }
 }

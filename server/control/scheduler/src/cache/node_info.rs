@@ -30,9 +30,12 @@ impl NodeInfo {
     }
 
     pub fn remove(&mut self, pod: &Arc<Pod>) {
-        let Some(position) = self.pods.iter().position(|other| Arc::ptr_eq(other, pod)) else { return };
+        let Some(position) = self.pods.iter().position(|other| Arc::ptr_eq(other, pod)) else {
+            return;
+        };
         self.pods.remove(position);
-        if self.requested.subtract(&pod.class.request) && self.non_zero_requested.subtract(&pod.class.non_zero_request)
+        if self.requested.subtract(&pod.class.request)
+            && self.non_zero_requested.subtract(&pod.class.non_zero_request)
         {
             return;
         }

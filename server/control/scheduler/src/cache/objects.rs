@@ -77,7 +77,8 @@ resources! {
 impl Resource {
     /// The resource of a storage key, and the object's `name` or `namespace/name`.
     pub(crate) fn locate(key: &[u8]) -> Option<(Self, &str)> {
-        let resource = *Self::ALL.iter().find(|resource| key.starts_with(resource.prefix().as_bytes()))?;
+        let resource =
+            *Self::ALL.iter().find(|resource| key.starts_with(resource.prefix().as_bytes()))?;
         Some((resource, std::str::from_utf8(&key[resource.prefix().len()..]).ok()?))
     }
 }
@@ -129,22 +130,30 @@ type Indexer = fn(&Value) -> Vec<Index>;
 fn indexer(resource: Resource) -> Option<Indexer> {
     Some(match resource {
         Resource::Volume => |volume| {
-            let (metadata, spec) = (PersistentVolume::of(volume).metadata(), PersistentVolume::of(volume).spec());
+            let (metadata, spec) =
+                (PersistentVolume::of(volume).metadata(), PersistentVolume::of(volume).spec());
             vec![match spec.claim_ref().present() {
                 Some(claim) => Index::Claim(key_of_reference(claim)),
-                None => Index::Unclaimed(annotated_class(metadata).unwrap_or(spec.storage_class_name()).into()),
+                None => Index::Unclaimed(
+                    annotated_class(metadata).unwrap_or(spec.storage_class_name()).into(),
+                ),
             }]
         },
-        Resource::VolumeAttachment => {
-            |attachment| vec![Index::Node(VolumeAttachment::of(attachment).spec().node_name().into())]
-        }
+        Resource::VolumeAttachment => |attachment| {
+            vec![Index::Node(VolumeAttachment::of(attachment).spec().node_name().into())]
+        },
         Resource::ResourceSlice => |slice| {
             let spec = ResourceSlice::of(slice).spec();
-            vec![Index::Node(spec.node_name().into()), Index::Pool(spec.driver().into(), spec.pool().name().into())]
+            vec![
+                Index::Node(spec.node_name().into()),
+                Index::Pool(spec.driver().into(), spec.pool().name().into()),
+            ]
         },
         Resource::ResourceClaim => |claim| {
             let results = ResourceClaim::of(claim).status().allocation().devices().results().iter();
-            results.map(|result| Index::Pool(result.driver().into(), result.pool().into())).collect()
+            results
+                .map(|result| Index::Pool(result.driver().into(), result.pool().into()))
+                .collect()
         },
         _ => return None,
     })
@@ -152,7 +161,8 @@ fn indexer(resource: Resource) -> Option<Indexer> {
 
 /// The selector of a Service; `None` if it selects no pods.
 fn service_selector(service: &core::Service) -> Option<Selector> {
-    Some(Selector::from_map(service.spec().selector().json())).filter(|selector| !selector.is_empty())
+    Some(Selector::from_map(service.spec().selector().json()))
+        .filter(|selector| !selector.is_empty())
 }
 
 /// What plugins read of an object: of Services and workloads, only the selector.
@@ -183,8 +193,9 @@ struct Slot {
 impl Slot {
     fn stored(&self) -> Option<&Value> {
         let parse = || {
-            let mut object =
-                PartialObjectMetadata::from_json(api_json::from_slice(&self.entry.as_ref()?.value()).ok()?);
+            let mut object = PartialObjectMetadata::from_json(
+                api_json::from_slice(&self.entry.as_ref()?.value()).ok()?,
+            );
             object.get_mut(PartialObjectMetadata::METADATA)?.remove(ObjectMeta::MANAGED_FIELDS);
             let (resource, _) = Resource::locate(&self.entry.as_ref()?.key)?;
             Some(reduced(resource, object.into_json()))
@@ -224,7 +235,10 @@ impl Objects {
     pub fn in_namespace<T: Cached>(&self, namespace: &str) -> impl Iterator<Item = &T> {
         // '0' follows '/'.
         let keys = Text::from(format!("{namespace}/"))..Text::from(format!("{namespace}0"));
-        self.slots[T::RESOURCE as usize].range(keys).filter_map(|(_, slot)| slot.current()).map(T::of)
+        self.slots[T::RESOURCE as usize]
+            .range(keys)
+            .filter_map(|(_, slot)| slot.current())
+            .map(T::of)
     }
 
     pub fn by<T: Cached>(&self, index: Index) -> impl Iterator<Item = &T> {
@@ -267,14 +281,15 @@ impl Objects {
         let slot = slots.entry(key.into()).or_default();
         let mut index = |slot: &Slot, is_present| {
             // An object that cannot be read is in no index, when it comes and when it goes.
-            let indexes =
-                indexer(resource).and_then(|indexer| contain(Part::View, || slot.current().map(indexer)).ok()?);
+            let indexes = indexer(resource)
+                .and_then(|indexer| contain(Part::View, || slot.current().map(indexer)).ok()?);
             for index in indexes.unwrap_or_default() {
                 self.indexes.set((resource, index), key.into(), is_present);
             }
             if resource == Resource::Service
                 && let Some((namespace, _)) = key.split_once('/')
-                && let Ok(Some(selector)) = contain(Part::View, || service_selector(core::Service::of(slot.current()?)))
+                && let Ok(Some(selector)) =
+                    contain(Part::View, || service_selector(core::Service::of(slot.current()?)))
             {
                 self.services.set(namespace, &selector, &key.into(), is_present);
             }

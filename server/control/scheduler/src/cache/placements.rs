@@ -43,7 +43,8 @@ impl Placements {
     /// Counts a pod in (1) or out (-1).
     pub(super) fn count(&mut self, pod: &Pod, node: NodeIndex, delta: i64) {
         let class = &pod.class;
-        pod.volume_claims().for_each(|claim| self.by_claim.set(claim.key, pod.key.clone(), delta > 0));
+        pod.volume_claims()
+            .for_each(|claim| self.by_claim.set(claim.key, pod.key.clone(), delta > 0));
         if let Some(group) = &class.group {
             self.by_group.set(group.clone(), pod.key.clone(), delta > 0);
         }
@@ -64,7 +65,12 @@ impl Placements {
     fn index(&mut self, class: &PodClass, is_placed: bool) {
         self.by_label.set(&class.namespace, class.labels.iter(), class.id, is_placed);
         for term in class.pod_terms() {
-            self.by_pod_term.set(term.only_namespace().unwrap_or(ANY_NAMESPACE), &term.selector, &class.id, is_placed);
+            self.by_pod_term.set(
+                term.only_namespace().unwrap_or(ANY_NAMESPACE),
+                &term.selector,
+                &class.id,
+                is_placed,
+            );
         }
         if is_placed {
             self.by_priority.insert((class.priority, class.id));
@@ -75,9 +81,15 @@ impl Placements {
     }
 
     /// The classes whose labels match, in one namespace or in all.
-    pub fn matching(&self, namespace: Option<&str>, selector: &Selector) -> impl Iterator<Item = &Placement> {
-        let ids =
-            self.by_label.candidates(namespace, selector).unwrap_or_else(|| self.classes.keys().copied().collect());
+    pub fn matching(
+        &self,
+        namespace: Option<&str>,
+        selector: &Selector,
+    ) -> impl Iterator<Item = &Placement> {
+        let ids = self
+            .by_label
+            .candidates(namespace, selector)
+            .unwrap_or_else(|| self.classes.keys().copied().collect());
         ids.into_iter().map(|id| &self.classes[&id]).filter(move |placed| {
             namespace.is_none_or(|name| name == placed.class.namespace.as_str())
                 && selector.matches_json(placed.class.labels.json())

@@ -75,14 +75,19 @@ struct ManagedResource {
 impl Extender {
     pub(super) fn parse(json: &Value) -> Result<Self, String> {
         let extender: Self = arguments(&super::without(json, &[]))?;
-        within("weight", extender.weight, i64::from(!extender.prioritize_verb.is_empty())..=i32::MAX.into())?;
+        within(
+            "weight",
+            extender.weight,
+            i64::from(!extender.prioritize_verb.is_empty())..=i32::MAX.into(),
+        )?;
         let timeout = duration("httpTimeout", extender.http_timeout.as_deref().unwrap_or("0s"))?;
         Ok(Self { timeout: if timeout.is_zero() { DEFAULT_TIMEOUT } else { timeout }, ..extender })
     }
 
     pub(super) fn is_interested(&self, class: &PodClass) -> bool {
         let managed = &self.managed_resources;
-        managed.is_empty() || managed.iter().any(|resource| class.request.extended.contains_key(&*resource.name))
+        managed.is_empty()
+            || managed.iter().any(|resource| class.request.extended.contains_key(&*resource.name))
     }
 
     pub(crate) fn filters_or_scores(&self) -> bool {
@@ -91,6 +96,9 @@ impl Extender {
 
     /// The resources that only the extender accounts for.
     pub(super) fn own_resources(&self) -> impl Iterator<Item = &str> {
-        self.managed_resources.iter().filter(|resource| resource.ignored_by_scheduler).map(|resource| &*resource.name)
+        self.managed_resources
+            .iter()
+            .filter(|resource| resource.ignored_by_scheduler)
+            .map(|resource| &*resource.name)
     }
 }

@@ -67,11 +67,18 @@ impl Config {
     }
 
     fn of(mut document: Document) -> Result<Self, String> {
-        let first =
-            within("podInitialBackoffSeconds", document.pod_initial_backoff_seconds.unwrap_or(1), 1..=i32::MAX.into())?;
-        let longest =
-            within("podMaxBackoffSeconds", document.pod_max_backoff_seconds.unwrap_or(10), first..=i32::MAX.into())?;
-        let percentage = within("percentageOfNodesToScore", document.percentage_of_nodes_to_score, 0..=100)?;
+        let first = within(
+            "podInitialBackoffSeconds",
+            document.pod_initial_backoff_seconds.unwrap_or(1),
+            1..=i32::MAX.into(),
+        )?;
+        let longest = within(
+            "podMaxBackoffSeconds",
+            document.pod_max_backoff_seconds.unwrap_or(10),
+            first..=i32::MAX.into(),
+        )?;
+        let percentage =
+            within("percentageOfNodesToScore", document.percentage_of_nodes_to_score, 0..=100)?;
         let extenders = each("extenders", &document.extenders, Extender::parse)?;
         if extenders.iter().filter(|extender| !extender.bind_verb.is_empty()).count() > 1 {
             return Err("extenders: Invalid value: only one extender can implement bind".to_owned());
@@ -79,7 +86,9 @@ impl Config {
         if document.profiles.is_empty() {
             document.profiles.push(Map::new().into());
         }
-        let profiles = each("profiles", &document.profiles, |json| profile::parse(json, percentage, &extenders))?;
+        let profiles = each("profiles", &document.profiles, |json| {
+            profile::parse(json, percentage, &extenders)
+        })?;
         unique("profiles.schedulerName", profiles.iter().map(|profile| &profile.name))?;
         Ok(Self { profiles, extenders, backoff_s: (first, longest) })
     }
@@ -90,18 +99,28 @@ impl Config {
 
     /// The positions of the extenders that are interested in a pod and have a verb.
     pub(crate) fn extenders_for(&self, pod: &Pod, has_verb: fn(&Extender) -> bool) -> Vec<usize> {
-        let is_asked = |extender: &Extender| has_verb(extender) && extender.is_interested(&pod.class);
+        let is_asked =
+            |extender: &Extender| has_verb(extender) && extender.is_interested(&pod.class);
         (0..self.extenders.len()).filter(|position| is_asked(&self.extenders[*position])).collect()
     }
 }
 
-fn each<T>(field: &str, list: &[Value], parse: impl Fn(&Value) -> Result<T, String>) -> Result<Vec<T>, String> {
-    list.iter().enumerate().map(|(at, item)| parse(item).map_err(|error| format!("{field}[{at}]: {error}"))).collect()
+fn each<T>(
+    field: &str,
+    list: &[Value],
+    parse: impl Fn(&Value) -> Result<T, String>,
+) -> Result<Vec<T>, String> {
+    list.iter()
+        .enumerate()
+        .map(|(at, item)| parse(item).map_err(|error| format!("{field}[{at}]: {error}")))
+        .collect()
 }
 
 fn unique<'a>(field: &str, mut names: impl Iterator<Item = &'a String>) -> Result<(), String> {
     let mut seen = BTreeSet::new();
-    names.find(|name| !seen.insert(*name)).map_or(Ok(()), |name| Err(format!("{field}: Duplicate value: {name:?}")))
+    names
+        .find(|name| !seen.insert(*name))
+        .map_or(Ok(()), |name| Err(format!("{field}: Duplicate value: {name:?}")))
 }
 
 /// An object without some fields.

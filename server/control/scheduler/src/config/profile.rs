@@ -42,14 +42,23 @@ struct PluginConfig {
     args: Value,
 }
 
-pub(super) fn parse(json: &Value, percentage: i64, extenders: &[super::Extender]) -> Result<Profile, String> {
+pub(super) fn parse(
+    json: &Value,
+    percentage: i64,
+    extenders: &[super::Extender],
+) -> Result<Profile, String> {
     let document: Document = arguments(&super::without(json, &[]))?;
     document.check_names()?;
-    for (needed, point) in [(plugins::priority_sort::PLUGIN, "queueSort"), (plugins::default_binder::PLUGIN, "bind")] {
-        document.weight(&needed, point).ok_or_else(|| format!("plugins.{point}: Required value: {}", needed.name))?;
+    for (needed, point) in
+        [(plugins::priority_sort::PLUGIN, "queueSort"), (plugins::default_binder::PLUGIN, "bind")]
+    {
+        document
+            .weight(&needed, point)
+            .ok_or_else(|| format!("plugins.{point}: Required value: {}", needed.name))?;
     }
-    let running =
-        plugins::ALL.iter().filter(|row| row.points.iter().any(|point| document.weight(row, point).is_some()));
+    let running = plugins::ALL
+        .iter()
+        .filter(|row| row.points.iter().any(|point| document.weight(row, point).is_some()));
     let percentage = document.percentage_of_nodes_to_score.unwrap_or(percentage);
     Ok(Profile {
         plugins: running.map(|row| document.enable(row, extenders)).collect::<Result<_, _>>()?,
@@ -61,8 +70,11 @@ pub(super) fn parse(json: &Value, percentage: i64, extenders: &[super::Extender]
 impl Document {
     fn check_names(&self) -> Result<(), String> {
         for (point, selection) in &self.plugins {
-            let rows =
-                || plugins::ALL.iter().filter(|row| point == MULTI_POINT || row.points.contains(&point.as_str()));
+            let rows = || {
+                plugins::ALL
+                    .iter()
+                    .filter(|row| point == MULTI_POINT || row.points.contains(&point.as_str()))
+            };
             if rows().next().is_none() && point != POST_BIND {
                 return Err(format!("plugins: unknown field `{point}`"));
             }
@@ -74,7 +86,10 @@ impl Document {
                 ));
             }
         }
-        if let Some(unknown) = self.plugin_config.iter().find(|one| plugins::ALL.iter().all(|row| row.name != one.name))
+        if let Some(unknown) = self
+            .plugin_config
+            .iter()
+            .find(|one| plugins::ALL.iter().all(|row| row.name != one.name))
         {
             return Err(format!("pluginConfig: Invalid value: {:?}: no such plugin", unknown.name));
         }
@@ -84,7 +99,9 @@ impl Document {
     /// The weight of a plugin at a point; `None` when it does not run there. The point goes before `multiPoint`.
     fn weight(&self, row: &Registration, point: &str) -> Option<i64> {
         row.points.contains(&point).then_some(())?;
-        for selection in [point, MULTI_POINT].into_iter().filter_map(|point| self.plugins.get(point)) {
+        for selection in
+            [point, MULTI_POINT].into_iter().filter_map(|point| self.plugins.get(point))
+        {
             if let Some(enabled) = selection.enabled.iter().find(|one| one.name == row.name) {
                 return Some(enabled.weight.max(1).into());
             }
@@ -96,7 +113,11 @@ impl Document {
     }
 
     fn enable(&self, row: &Registration, extenders: &[super::Extender]) -> Result<Enabled, String> {
-        let given = self.plugin_config.iter().find(|config| config.name == row.name).map(|config| &config.args);
+        let given = self
+            .plugin_config
+            .iter()
+            .find(|config| config.name == row.name)
+            .map(|config| &config.args);
         let mut args = super::without(given.unwrap_or_default(), &["apiVersion", "kind"]);
         if row.name == plugins::node_resources_fit::PLUGIN.name {
             let of_extenders = extenders.iter().flat_map(|extender| extender.own_resources());

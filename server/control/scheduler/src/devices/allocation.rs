@@ -2,8 +2,8 @@
 
 use api_types::core::{NodeSelectorOperator, NodeSelectorTerm};
 use api_types::resource::{
-    AllocationConfigSource, AllocationResult, DeviceAllocationConfiguration, DeviceRequestAllocationResult,
-    ResourceClaim,
+    AllocationConfigSource, AllocationResult, DeviceAllocationConfiguration,
+    DeviceRequestAllocationResult, ResourceClaim,
 };
 use api_types::{View, fill, typed};
 
@@ -17,10 +17,15 @@ pub fn results(claim: &ResourceClaim) -> &[DeviceRequestAllocationResult] {
 }
 
 /// The claim with the chosen devices.
-pub(super) fn allocated(unallocated: &UnallocatedClaim, choices: &[&Choice<'_>], node: &Node) -> ResourceClaim {
+pub(super) fn allocated(
+    unallocated: &UnallocatedClaim,
+    choices: &[&Choice<'_>],
+    node: &Node,
+) -> ResourceClaim {
     let mut claim = unallocated.claim.clone();
     let results: Vec<_> = choices.iter().map(|choice| result(&claim, choice)).collect();
-    let mut allocation = typed!(AllocationResult { devices: { results, config: config(&claim, choices) } });
+    let mut allocation =
+        typed!(AllocationResult { devices: { results, config: config(&claim, choices) } });
     if let Some(term) = node_term(choices, node) {
         fill!(allocation, node_selector: { node_selector_terms: [term] });
     }
@@ -69,29 +74,39 @@ fn config(claim: &ResourceClaim, choices: &[&Choice<'_>]) -> Vec<DeviceAllocatio
     let of_classes = requests.iter().flat_map(|request| {
         request.class.spec().config().iter().map(|entry| {
             let source = AllocationConfigSource::FromClass;
-            typed!(DeviceAllocationConfiguration { source, requests: [request.name], opaque: entry.opaque() })
+            typed!(DeviceAllocationConfiguration {
+                source,
+                requests: [request.name],
+                opaque: entry.opaque()
+            })
         })
     });
     let own = claim.spec().devices().config().iter();
-    let own = own.filter(|entry| requests.iter().any(|request| request.is_among(entry.requests()))).map(|entry| {
-        let (source, requests) = (AllocationConfigSource::FromClaim, entry.requests().to_vec());
-        typed!(DeviceAllocationConfiguration { source, requests, opaque: entry.opaque() })
-    });
+    let own = own
+        .filter(|entry| requests.iter().any(|request| request.is_among(entry.requests())))
+        .map(|entry| {
+            let (source, requests) = (AllocationConfigSource::FromClaim, entry.requests().to_vec());
+            typed!(DeviceAllocationConfiguration { source, requests, opaque: entry.opaque() })
+        });
     of_classes.chain(own).collect()
 }
 
 /// The nodes that reach all devices; `None` for every node.
 fn node_term(choices: &[&Choice<'_>], node: &Node) -> Option<NodeSelectorTerm> {
     let devices = || choices.iter().map(|choice| choice.device);
-    if devices().any(|device| !device.access.node_name.is_empty() || device.spec.binds_to_node() == Some(true)) {
+    if devices().any(|device| {
+        !device.access.node_name.is_empty() || device.spec.binds_to_node() == Some(true)
+    }) {
         let operator = NodeSelectorOperator::In;
         return Some(
             typed!(NodeSelectorTerm { match_fields: [{ key: "metadata.name", operator, values: [node.name] }] }),
         );
     }
-    let mut terms: Vec<_> = devices().flat_map(|device| device.access.node_selector.node_selector_terms()).collect();
+    let mut terms: Vec<_> =
+        devices().flat_map(|device| device.access.node_selector.node_selector_terms()).collect();
     terms.dedup();
-    let match_expressions: Vec<_> = terms.iter().flat_map(|term| term.match_expressions()).collect();
+    let match_expressions: Vec<_> =
+        terms.iter().flat_map(|term| term.match_expressions()).collect();
     let match_fields: Vec<_> = terms.iter().flat_map(|term| term.match_fields()).collect();
     (!terms.is_empty()).then(|| typed!(NodeSelectorTerm { match_expressions, match_fields }))
 }

@@ -3,7 +3,9 @@
 use api_kinds::pod::tolerations::AnyToleration;
 use api_types::View;
 use api_types::quantity::Quantity;
-use api_types::resource::{DeviceAllocationMode, DeviceConstraint, DeviceRequestAllocationResult, ResourceClaim};
+use api_types::resource::{
+    DeviceAllocationMode, DeviceConstraint, DeviceRequestAllocationResult, ResourceClaim,
+};
 
 use super::inventory::{Device, Inventory};
 use super::requests::{Alternative, UnallocatedClaim};
@@ -34,13 +36,20 @@ pub enum Unallocated {
 }
 
 /// Allocates all claims on a node, or says why not.
-pub fn allocate(claims: &[UnallocatedClaim], node: &Node, objects: &Objects) -> Result<Solution, Unallocated> {
+pub fn allocate(
+    claims: &[UnallocatedClaim],
+    node: &Node,
+    objects: &Objects,
+) -> Result<Solution, Unallocated> {
     let inventory = Inventory::of(node, objects);
     let mut requests = Vec::new();
     for unallocated in claims {
         for alternatives in &unallocated.requests {
-            let offers = alternatives.iter().map(|alternative| Candidates::new(unallocated, alternative, &inventory));
-            requests.push(offers.collect::<Result<Vec<_>, _>>().map_err(Unallocated::SelectorFailed)?);
+            let offers = alternatives
+                .iter()
+                .map(|alternative| Candidates::new(unallocated, alternative, &inventory));
+            requests
+                .push(offers.collect::<Result<Vec<_>, _>>().map_err(Unallocated::SelectorFailed)?);
         }
     }
     let mut search = Search { inventory: &inventory, chosen: Vec::new(), steps: 0, rank_sum: 0 };
@@ -53,7 +62,11 @@ pub fn allocate(claims: &[UnallocatedClaim], node: &Node, objects: &Objects) -> 
         return Err(Unallocated::Unfit(reason));
     }
     let allocated = |unallocated| {
-        super::allocation::allocated(unallocated, &search.chosen_for(unallocated).collect::<Vec<_>>(), node)
+        super::allocation::allocated(
+            unallocated,
+            &search.chosen_for(unallocated).collect::<Vec<_>>(),
+            node,
+        )
     };
     Ok(Solution { claims: claims.iter().map(allocated).collect(), rank_sum: search.rank_sum })
 }
@@ -94,16 +107,25 @@ impl<'a> Candidates<'a> {
         };
         choices.retain(|Choice { device, .. }| {
             let is_shared = device.is_shareable()
-                && device.allocations.iter().all(|result| result.has(DeviceRequestAllocationResult::SHARE_ID));
+                && device
+                    .allocations
+                    .iter()
+                    .all(|result| result.has(DeviceRequestAllocationResult::SHARE_ID));
             (device.allocations.is_empty() || is_shared || request.is_administrative())
-                && device.taints.iter().all(|taint| request.spec.tolerations().iter().any(|own| own.tolerates(*taint)))
+                && device
+                    .taints
+                    .iter()
+                    .all(|taint| request.spec.tolerations().iter().any(|own| own.tolerates(*taint)))
         });
         Ok(Self { choices, needed: needed.max(1), rank: request.rank })
     }
 }
 
 fn is_selected(request: &Alternative, device: &Device<'_>) -> Result<bool, String> {
-    let mut verdicts = request.selectors.iter().map(|selector| selector.matches(device.driver, device.spec.json()));
+    let mut verdicts = request
+        .selectors
+        .iter()
+        .map(|selector| selector.matches(device.driver, device.spec.json()));
     let verdict = verdicts.find(|verdict| !matches!(verdict, Ok(true))).unwrap_or(Ok(true));
     verdict.map_err(|error| format!("request {}: CEL runtime error: {error}", request.name))
 }
@@ -118,13 +140,20 @@ struct Search<'a> {
 impl<'a> Search<'a> {
     fn satisfy(&mut self, requests: &'a [Vec<Candidates<'a>>]) -> bool {
         let Some((offers, later)) = requests.split_first() else { return true };
-        let taken = offers.iter().find(|candidates| self.pick(&candidates.choices, candidates.needed, later));
+        let taken = offers
+            .iter()
+            .find(|candidates| self.pick(&candidates.choices, candidates.needed, later));
         self.rank_sum += taken.map_or(0, |candidates| candidates.rank);
         taken.is_some()
     }
 
     /// Picks so many choices, in their order, such that the later requests can be satisfied too.
-    fn pick(&mut self, mut choices: &'a [Choice<'a>], needed: usize, later: &'a [Vec<Candidates<'a>>]) -> bool {
+    fn pick(
+        &mut self,
+        mut choices: &'a [Choice<'a>],
+        needed: usize,
+        later: &'a [Vec<Candidates<'a>>],
+    ) -> bool {
         if needed == 0 {
             return self.satisfy(later);
         }
@@ -146,14 +175,16 @@ impl<'a> Search<'a> {
     }
 
     fn chosen_for(&self, unallocated: &UnallocatedClaim) -> impl Iterator<Item = &'a Choice<'a>> {
-        self.chosen.iter().copied().filter(move |other| std::ptr::eq(other.unallocated, unallocated))
-    }
-
-    fn users(&self, device: &Device<'a>) -> impl Iterator<Item = &'a Choice<'a>> {
         self.chosen
             .iter()
             .copied()
-            .filter(move |other| std::ptr::eq(other.device, device) && !other.request.is_administrative())
+            .filter(move |other| std::ptr::eq(other.unallocated, unallocated))
+    }
+
+    fn users(&self, device: &Device<'a>) -> impl Iterator<Item = &'a Choice<'a>> {
+        self.chosen.iter().copied().filter(move |other| {
+            std::ptr::eq(other.device, device) && !other.request.is_administrative()
+        })
     }
 
     fn is_in_use(&self, device: &Device<'a>) -> bool {
@@ -173,18 +204,26 @@ impl<'a> Search<'a> {
 
     fn has_capacity(&self, Choice { device, consumed, .. }: &Choice<'a>) -> bool {
         consumed.iter().all(|(name, amount)| {
-            let allocated =
-                device.allocations.iter().filter_map(|result| result.consumed_capacity().at(name).quantity());
-            let used: Quantity = allocated.chain(self.users(device).map(|other| other.consumed[name])).sum();
+            let allocated = device
+                .allocations
+                .iter()
+                .filter_map(|result| result.consumed_capacity().at(name).quantity());
+            let used: Quantity =
+                allocated.chain(self.users(device).map(|other| other.consumed[name])).sum();
             Some(used.plus(*amount)) <= device.spec.capacity().at(name).value().quantity()
         })
     }
 
     fn has_counters(&self, device: &'a Device<'a>) -> bool {
         device.consumption().all(|(counter, amount)| {
-            let others =
-                self.inventory.devices.iter().filter(|other| self.is_in_use(other)).flat_map(Device::consumption);
-            let used: Quantity = others.filter(|(other, _)| *other == counter).map(|(_, amount)| amount).sum();
+            let others = self
+                .inventory
+                .devices
+                .iter()
+                .filter(|other| self.is_in_use(other))
+                .flat_map(Device::consumption);
+            let used: Quantity =
+                others.filter(|(other, _)| *other == counter).map(|(_, amount)| amount).sum();
             self.inventory.counters.get(&counter).is_some_and(|total| used.plus(amount) <= *total)
         })
     }
@@ -192,14 +231,21 @@ impl<'a> Search<'a> {
     fn meets_constraints(&self, choice: &Choice<'a>) -> bool {
         let holds = |constraint: &DeviceConstraint| {
             let must_match = constraint.has(DeviceConstraint::MATCH_ATTRIBUTE);
-            let name = if must_match { constraint.match_attribute() } else { constraint.distinct_attribute() };
+            let name = if must_match {
+                constraint.match_attribute()
+            } else {
+                constraint.distinct_attribute()
+            };
             let own = choice.device.attribute(name);
-            let mut others =
-                self.chosen_for(choice.unallocated).filter(|other| other.request.is_among(constraint.requests()));
+            let mut others = self
+                .chosen_for(choice.unallocated)
+                .filter(|other| other.request.is_among(constraint.requests()));
             own.is_some() && others.all(|other| (other.device.attribute(name) == own) == must_match)
         };
         let constraints = choice.unallocated.claim.spec().devices().constraints().iter();
         self.chosen_for(choice.unallocated).count() < RESULTS_MAX
-            && constraints.filter(|constraint| choice.request.is_among(constraint.requests())).all(holds)
+            && constraints
+                .filter(|constraint| choice.request.is_among(constraint.requests()))
+                .all(holds)
     }
 }

@@ -17,7 +17,9 @@ pub fn device_class<'a>(resource: &str, objects: &'a Objects) -> Option<&'a Devi
     if let ("deviceclass.resource.kubernetes.io", name) = resource.split_once('/')? {
         return objects.get(name);
     }
-    let classes = objects.all::<DeviceClass>().filter(|class| class.spec().extended_resource_name() == resource);
+    let classes = objects
+        .all::<DeviceClass>()
+        .filter(|class| class.spec().extended_resource_name() == resource);
     classes.min_by_key(|class| Reverse(class.metadata().creation_timestamp().as_str()))
 }
 
@@ -38,7 +40,9 @@ pub fn claim_name(pod: &Pod) -> String {
 pub fn claim_for(pod: &Pod, node: &Node, objects: &Objects) -> Option<ExtendedClaim> {
     let (mut requests, mut mappings) = (Vec::new(), Vec::new());
     for (number, resource) in pod.class.request.extended.keys().enumerate() {
-        let Some(class) = device_class(resource, objects).filter(|_| node.allocatable.get(resource) == 0) else {
+        let Some(class) =
+            device_class(resource, objects).filter(|_| node.allocatable.get(resource) == 0)
+        else {
             continue;
         };
         // Backwards: an init container borrows the devices of containers that start after it has ended.
@@ -60,7 +64,8 @@ pub fn claim_for(pod: &Pod, node: &Node, objects: &Objects) -> Option<ExtendedCl
             }
             if count > 0 {
                 let name = format!("container-{position}-request-{number}");
-                let (device_class_name, allocation_mode) = (class.metadata().name(), DeviceAllocationMode::ExactCount);
+                let (device_class_name, allocation_mode) =
+                    (class.metadata().name(), DeviceAllocationMode::ExactCount);
                 requests.push(typed!(DeviceRequest { name, exactly: { device_class_name, allocation_mode, count } }));
                 map(&name);
                 later.push((name, count));

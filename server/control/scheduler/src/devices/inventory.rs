@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_json::Text;
 use api_types::quantity::Quantity;
 use api_types::resource::{
-    self, DeviceAttribute, DeviceRequestAllocationResult, DeviceTaint, DeviceTaintEffect, DeviceTaintRule,
-    DeviceTaintSelector, ResourceClaim, ResourceSlice, ResourceSliceSpec,
+    self, DeviceAttribute, DeviceRequestAllocationResult, DeviceTaint, DeviceTaintEffect,
+    DeviceTaintRule, DeviceTaintSelector, ResourceClaim, ResourceSlice, ResourceSliceSpec,
 };
 use api_types::{MapOf, View, core};
 
@@ -33,7 +33,9 @@ impl Device<'_> {
     /// An attribute by its name with domain. The driver's own may be published without.
     pub fn attribute(&self, name: &str) -> Option<&DeviceAttribute> {
         let attributes = self.spec.attributes();
-        attributes.get(name).or_else(|| attributes.get(name.strip_prefix(self.driver)?.strip_prefix('/')?))
+        attributes
+            .get(name)
+            .or_else(|| attributes.get(name.strip_prefix(self.driver)?.strip_prefix('/')?))
     }
 
     /// What it takes of the counters that it shares with other partitions (KEP-4815).
@@ -57,13 +59,16 @@ impl<'a> Access<'a> {
 
     fn of_device(device: &'a resource::Device, slice: &'a ResourceSliceSpec) -> Self {
         match slice.per_device_node_selection() {
-            Some(true) => Self { node_name: device.node_name(), node_selector: device.node_selector() },
+            Some(true) => {
+                Self { node_name: device.node_name(), node_selector: device.node_selector() }
+            }
             _ => Self::of_slice(slice),
         }
     }
 
     fn includes(self, node: &Node) -> bool {
-        (self.node_name.is_empty() || self.node_name == node.name) && NodeSelector::of(self.node_selector).matches(node)
+        (self.node_name.is_empty() || self.node_name == node.name)
+            && NodeSelector::of(self.node_selector).matches(node)
     }
 }
 
@@ -74,9 +79,9 @@ fn counters<'a>(
     [driver, pool, set]: [&'a str; 3],
     counters: &'a MapOf<resource::Counter>,
 ) -> impl Iterator<Item = (Counter<'a>, Quantity)> {
-    counters
-        .iter()
-        .map(move |(name, counter)| ([driver, pool, set, name], counter.value().quantity().unwrap_or_default()))
+    counters.iter().map(move |(name, counter)| {
+        ([driver, pool, set, name], counter.value().quantity().unwrap_or_default())
+    })
 }
 
 /// All devices of the pools that a node has a part of.
@@ -93,9 +98,12 @@ impl<'a> Inventory<'a> {
         let slices = [node.name.clone(), Text::default()].map(|name| objects.by(Index::Node(name)));
         let specs = slices.into_iter().flatten().map(ResourceSlice::spec);
         let reachable = specs.filter(|spec| Access::of_slice(spec).includes(node));
-        let pools: BTreeSet<_> = reachable.map(|spec| (spec.driver(), spec.pool().name())).collect();
+        let pools: BTreeSet<_> =
+            reachable.map(|spec| (spec.driver(), spec.pool().name())).collect();
         let mut inventory = Self::default();
-        pools.into_iter().for_each(|(driver, pool)| inventory.add_pool(driver, pool, node, objects));
+        pools
+            .into_iter()
+            .for_each(|(driver, pool)| inventory.add_pool(driver, pool, node, objects));
         // Devices that are ready at once go first.
         inventory.devices.sort_by_key(|device| !device.spec.binding_conditions().is_empty());
         inventory
@@ -107,31 +115,51 @@ impl<'a> Inventory<'a> {
         let generation = |slice: &ResourceSliceSpec| slice.pool().generation().unwrap_or(0);
         let newest = slices.iter().map(|slice| generation(slice)).max();
         slices.retain(|slice| Some(generation(slice)) == newest);
-        if slices.iter().any(|slice| slice.pool().resource_slice_count() != Some(slices.len() as i64)) {
+        if slices
+            .iter()
+            .any(|slice| slice.pool().resource_slice_count() != Some(slices.len() as i64))
+        {
             self.is_incomplete = true;
             return;
         }
         let mut taken = BTreeMap::<&str, Vec<_>>::new();
         for result in objects.by::<ResourceClaim>(index).flat_map(super::allocation::results) {
-            if result.driver() == driver && result.pool() == pool && result.admin_access() != Some(true) {
+            if result.driver() == driver
+                && result.pool() == pool
+                && result.admin_access() != Some(true)
+            {
                 taken.entry(result.device()).or_default().push(result);
             }
         }
         for slice in slices {
             let sets = slice.shared_counters().iter();
-            self.counters.extend(sets.flat_map(|set| counters([driver, pool, set.name()], set.counters())));
+            self.counters
+                .extend(sets.flat_map(|set| counters([driver, pool, set.name()], set.counters())));
             self.devices.extend(slice.devices().iter().map(|spec| {
                 let access = Access::of_device(spec, slice);
                 let allocations = taken.get(spec.name()).cloned().unwrap_or_default();
                 let taints = taints(driver, pool, spec, objects);
-                Device { driver, pool, spec, access, is_reachable: access.includes(node), allocations, taints }
+                Device {
+                    driver,
+                    pool,
+                    spec,
+                    access,
+                    is_reachable: access.includes(node),
+                    allocations,
+                    taints,
+                }
             }));
         }
     }
 }
 
 /// The driver's taints and those of DeviceTaintRules (KEP-5055), as far as they bar an allocation.
-fn taints<'a>(driver: &str, pool: &str, device: &'a resource::Device, objects: &'a Objects) -> Vec<&'a DeviceTaint> {
+fn taints<'a>(
+    driver: &str,
+    pool: &str,
+    device: &'a resource::Device,
+    objects: &'a Objects,
+) -> Vec<&'a DeviceTaint> {
     let identity = [
         (DeviceTaintSelector::DRIVER, driver),
         (DeviceTaintSelector::POOL, pool),
@@ -140,9 +168,13 @@ fn taints<'a>(driver: &str, pool: &str, device: &'a resource::Device, objects: &
     let rules = objects.all().map(DeviceTaintRule::spec).filter(|rule| {
         let selector = rule.device_selector();
         selector.is_present()
-            && identity.into_iter().all(|(field, own)| selector.text(field).is_none_or(|name| name == own))
+            && identity
+                .into_iter()
+                .all(|(field, own)| selector.text(field).is_none_or(|name| name == own))
     });
     let all = device.taints().iter().chain(rules.map(|rule| rule.taint()));
-    all.filter(|taint| matches!(taint.effect(), Some(DeviceTaintEffect::NoSchedule | DeviceTaintEffect::NoExecute)))
-        .collect()
+    all.filter(|taint| {
+        matches!(taint.effect(), Some(DeviceTaintEffect::NoSchedule | DeviceTaintEffect::NoExecute))
+    })
+    .collect()
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 use api_types::core::{self, PodExtendedResourceClaimStatus};
 use api_types::meta::ObjectMeta;
 use api_types::resource::{
-    AllocatedDeviceStatus, DeviceRequestAllocationResult, ResourceClaim, ResourceClaimConsumerReference,
+    AllocatedDeviceStatus, DeviceRequestAllocationResult, ResourceClaim,
+    ResourceClaimConsumerReference,
 };
 use api_types::{ListOf, Time, View, fill, typed};
 
@@ -49,8 +50,10 @@ pub fn is_reserved_for(claim: &ResourceClaim, pod: &Pod) -> bool {
 
 /// Takes the devices from a claim that no other pod uses.
 pub fn deallocate(claim: &ResourceClaim, pod: &Pod) -> Option<Request> {
-    let is_idle = is_allocated(claim) && consumers(claim).iter().all(|consumer| consumer.uid() == pod.uid);
-    let patch = typed!(ResourceClaim { status: { allocation: null, reserved_for: null, devices: null } });
+    let is_idle =
+        is_allocated(claim) && consumers(claim).iter().all(|consumer| consumer.uid() == pod.uid);
+    let patch =
+        typed!(ResourceClaim { status: { allocation: null, reserved_for: null, devices: null } });
     is_idle.then(|| Request::patch(claim, "status", patch))
 }
 
@@ -61,7 +64,9 @@ fn conditions(
 ) -> impl Iterator<Item = bool> {
     super::allocation::results(claim).iter().flat_map(move |result| {
         let mut statuses = claim.status().devices().iter();
-        let own = statuses.find(|own| [own.driver(), own.pool(), own.device(), own.share_id()] == identity(result));
+        let own = statuses.find(|own| {
+            [own.driver(), own.pool(), own.device(), own.share_id()] == identity(result)
+        });
         let reported = own.unwrap_or(AllocatedDeviceStatus::absent()).conditions();
         listed(result).iter().map(|name| reported.is_true(name))
     })
@@ -69,7 +74,8 @@ fn conditions(
 
 /// Whether a driver has given up on attaching a device of the claim.
 pub fn has_failed(claim: &ResourceClaim) -> bool {
-    conditions(claim, DeviceRequestAllocationResult::binding_failure_conditions).any(|is_true| is_true)
+    conditions(claim, DeviceRequestAllocationResult::binding_failure_conditions)
+        .any(|is_true| is_true)
 }
 
 fn identity(result: &DeviceRequestAllocationResult) -> [&str; 4] {
@@ -90,9 +96,17 @@ impl ClaimBinding {
         let claim = match objects.stored(&key) {
             Some(claim) if self.is_as_assumed(claim) => claim,
             None if self.pod_status.is_some() => {
-                return Step::Write(Request { resource, key, action: Action::Create(self.wanted.json().clone()) });
+                return Step::Write(Request {
+                    resource,
+                    key,
+                    action: Action::Create(self.wanted.json().clone()),
+                });
             }
-            _ => return Step::Failed(format!("resourceclaim {key} was changed or deleted in the meantime")),
+            _ => {
+                return Step::Failed(format!(
+                    "resourceclaim {key} was changed or deleted in the meantime"
+                ));
+            }
         };
         if !is_reserved_for(claim, &self.pod) {
             return Step::Write(self.write(claim, wall_us));
@@ -109,12 +123,15 @@ impl ClaimBinding {
         if has_failed(claim) {
             return Step::Failed(format!("resourceclaim {key}: device binding failed"));
         }
-        if conditions(claim, DeviceRequestAllocationResult::binding_conditions).all(|is_true| is_true) {
+        if conditions(claim, DeviceRequestAllocationResult::binding_conditions)
+            .all(|is_true| is_true)
+        {
             return Step::Done;
         }
         let since_us = claim.status().allocation().allocation_timestamp().us();
-        let is_overdue =
-            since_us.is_some_and(|since_us| i128::from(wall_us - since_us) > self.timeout.as_micros() as i128);
+        let is_overdue = since_us.is_some_and(|since_us| {
+            i128::from(wall_us - since_us) > self.timeout.as_micros() as i128
+        });
         match deallocate(claim, &self.pod).filter(|_| is_overdue) {
             Some(request) => {
                 // An allocation with a timestamp is one that was stored: without it, the attempt ends.
@@ -129,7 +146,8 @@ impl ClaimBinding {
     fn is_as_assumed(&self, claim: &ResourceClaim) -> bool {
         let (metadata, wanted) = (claim.metadata(), &self.wanted);
         let wanted_uid = wanted.metadata().text(ObjectMeta::UID);
-        let is_same = wanted_uid.map_or_else(|| self.pod.owns(metadata), |uid| metadata.uid() == uid);
+        let is_same =
+            wanted_uid.map_or_else(|| self.pod.owns(metadata), |uid| metadata.uid() == uid);
         let devices = |claim| super::allocation::results(claim).iter().map(identity);
         let has_devices = if is_allocated(claim) {
             devices(claim).eq(devices(wanted))

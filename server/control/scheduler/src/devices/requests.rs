@@ -32,24 +32,35 @@ impl UnallocatedClaim {
             let name = request.name();
             let exact = request.exactly().present().map(|spec| (name.to_owned(), spec));
             let listed = request.first_available().iter();
-            let listed = listed.map(|spec| (format!("{name}/{}", spec.name()), ExactDeviceRequest::of(spec.json())));
+            let listed = listed.map(|spec| {
+                (format!("{name}/{}", spec.name()), ExactDeviceRequest::of(spec.json()))
+            });
             let ranked = listed.chain(exact).enumerate();
             ranked.map(|(rank, (name, spec))| Alternative::new(name, rank, spec, objects)).collect()
         };
-        let requests = claim.spec().devices().requests().iter().map(alternatives).collect::<Result<_, _>>()?;
+        let requests =
+            claim.spec().devices().requests().iter().map(alternatives).collect::<Result<_, _>>()?;
         Ok(Self { claim: claim.clone(), requests })
     }
 }
 
 impl Alternative {
-    fn new(name: String, rank: usize, spec: &ExactDeviceRequest, objects: &Objects) -> Result<Self, String> {
+    fn new(
+        name: String,
+        rank: usize,
+        spec: &ExactDeviceRequest,
+        objects: &Objects,
+    ) -> Result<Self, String> {
         let class_name = spec.device_class_name();
         let Some(class) = objects.get::<DeviceClass>(class_name) else {
             return Err(format!("request {name}: device class {class_name} does not exist"));
         };
         let selectors = class.spec().selectors().iter().chain(spec.selectors());
-        let selectors = selectors.map(|selector| api_cel::DeviceSelector::compile(selector.cel().expression()));
-        let selectors = selectors.collect::<Result<_, _>>().map_err(|error| format!("request {name}: {error}"))?;
+        let selectors =
+            selectors.map(|selector| api_cel::DeviceSelector::compile(selector.cel().expression()));
+        let selectors = selectors
+            .collect::<Result<_, _>>()
+            .map_err(|error| format!("request {name}: {error}"))?;
         Ok(Self { name, rank, spec: spec.clone(), class: class.clone(), selectors })
     }
 

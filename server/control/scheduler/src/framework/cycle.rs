@@ -50,10 +50,17 @@ impl Cycle {
         for (position, enabled) in profile.plugins.iter().enumerate() {
             let (filters, weight) = (enabled.has_filter, enabled.weight);
             match enabled.plugin.pre_filter(pod, cluster) {
-                Ok(Some(state)) => cycle.push(Stage { state, position, filters, weight }, enabled.name, cluster),
+                Ok(Some(state)) => {
+                    cycle.push(Stage { state, position, filters, weight }, enabled.name, cluster)
+                }
                 Err(reason) if filters => {
-                    let (pre_filter_message, plugins) = (Some(reason), PluginSet::default().with(position));
-                    cycle.diagnosis = Some(Arc::new(Diagnosis { pre_filter_message, plugins, ..Diagnosis::default() }));
+                    let (pre_filter_message, plugins) =
+                        (Some(reason), PluginSet::default().with(position));
+                    cycle.diagnosis = Some(Arc::new(Diagnosis {
+                        pre_filter_message,
+                        plugins,
+                        ..Diagnosis::default()
+                    }));
                     return cycle;
                 }
                 Ok(None) | Err(_) => {}
@@ -94,7 +101,9 @@ impl Cycle {
     }
 
     fn update_with_pod(&mut self, pod: &Pod, node: NodeIndex, delta: i64, cluster: &Cluster) {
-        self.stages.iter_mut().for_each(|stage| stage.state.update_with_pod(pod, node, delta, cluster));
+        self.stages
+            .iter_mut()
+            .for_each(|stage| stage.state.update_with_pod(pod, node, delta, cluster));
     }
 
     /// The pod's nominated node if it is feasible, else a sample of the feasible nodes.
@@ -109,14 +118,26 @@ impl Cycle {
     }
 
     /// A sample of the feasible ones among some nodes.
-    pub fn feasible_among(&mut self, nodes: &[NodeIndex], pod: &Pod, cluster: &Cluster) -> Vec<NodeIndex> {
-        if nodes.is_empty() || self.diagnosis.as_ref().is_some_and(|diagnosis| diagnosis.pre_filter_message.is_some()) {
+    pub fn feasible_among(
+        &mut self,
+        nodes: &[NodeIndex],
+        pod: &Pod,
+        cluster: &Cluster,
+    ) -> Vec<NodeIndex> {
+        if nodes.is_empty()
+            || self
+                .diagnosis
+                .as_ref()
+                .is_some_and(|diagnosis| diagnosis.pre_filter_message.is_some())
+        {
             return Vec::new();
         }
         let (before, after) = nodes.split_at(cluster.draw(pod, nodes.len()));
         let size = self.sample_size.min(nodes.len());
         let mut found = Vec::with_capacity(size);
-        found.extend(after.iter().chain(before).filter(|node| self.fits(pod, **node, cluster)).take(size));
+        found.extend(
+            after.iter().chain(before).filter(|node| self.fits(pod, **node, cluster)).take(size),
+        );
         if self.stages.iter().any(|stage| stage.filters && stage.state.has_failed()) {
             found.clear();
         }
@@ -127,22 +148,29 @@ impl Cycle {
         let info = cluster.node(node);
         self.topological.iter().all(|stage| self.stages[*stage].state.filter(info, cluster).is_ok())
             && self.local_score(node, cluster).is_some()
-            && (!cluster.has_nominations() || self.rejection_with_nominated_pods(pod, info, cluster).is_none())
+            && (!cluster.has_nominations()
+                || self.rejection_with_nominated_pods(pod, info, cluster).is_none())
     }
 
     /// `None` when the node is rejected for what it is or holds.
     fn local_score(&mut self, node: NodeIndex, cluster: &Cluster) -> Option<i64> {
         if matches!(self.cached_results[node], CachedResult::Unknown) {
             let info = cluster.node(node);
-            let mut filters =
-                self.stages.iter().filter(|stage| stage.filters && stage.state.scope() != Scope::Topology);
-            self.cached_results[node] = if filters.all(|stage| stage.state.filter(info, cluster).is_ok()) {
-                CachedResult::Score(
-                    self.stages.iter().map(|stage| stage.weight * stage.state.score(info, cluster)).sum(),
-                )
-            } else {
-                CachedResult::Rejected
-            };
+            let mut filters = self
+                .stages
+                .iter()
+                .filter(|stage| stage.filters && stage.state.scope() != Scope::Topology);
+            self.cached_results[node] =
+                if filters.all(|stage| stage.state.filter(info, cluster).is_ok()) {
+                    CachedResult::Score(
+                        self.stages
+                            .iter()
+                            .map(|stage| stage.weight * stage.state.score(info, cluster))
+                            .sum(),
+                    )
+                } else {
+                    CachedResult::Rejected
+                };
         }
         if let CachedResult::Score(score) = self.cached_results[node] { Some(score) } else { None }
     }
@@ -157,10 +185,13 @@ impl Cycle {
         if nodes.len() <= 1 {
             return nodes.first().copied();
         }
-        let mut totals: Vec<i64> =
-            nodes.iter().map(|node| self.local_score(*node, cluster).unwrap_or(0) + bonus(*node)).collect();
+        let mut totals: Vec<i64> = nodes
+            .iter()
+            .map(|node| self.local_score(*node, cluster).unwrap_or(0) + bonus(*node))
+            .collect();
         for stage in self.stages.iter().filter(|stage| stage.weight > 0) {
-            for (total, score) in totals.iter_mut().zip(stage.state.normalize_score(nodes, cluster)) {
+            for (total, score) in totals.iter_mut().zip(stage.state.normalize_score(nodes, cluster))
+            {
                 *total += stage.weight * score;
             }
         }
@@ -180,12 +211,17 @@ impl Cycle {
         }
         let mut found = Diagnosis::default();
         let narrowed = self.narrowed.clone().map(|(nodes, position, name)| {
-            found.add(format!("node(s) didn't satisfy plugin(s) [{name}]"), cluster.order().len() - nodes.len());
+            found.add(
+                format!("node(s) didn't satisfy plugin(s) [{name}]"),
+                cluster.order().len() - nodes.len(),
+            );
             found.plugins = found.plugins.with(position);
             nodes
         });
         let mut fits_nowhere = true;
-        for info in narrowed.as_deref().unwrap_or(cluster.order()).iter().map(|node| cluster.node(*node)) {
+        for info in
+            narrowed.as_deref().unwrap_or(cluster.order()).iter().map(|node| cluster.node(*node))
+        {
             let Some(rejected) = self.rejection(pod, info, cluster) else {
                 fits_nowhere = false;
                 continue;
@@ -201,12 +237,20 @@ impl Cycle {
 
     /// A pod must fit with the nominated pods and without them: they take room, but may never come to satisfy an affinity.
     fn rejection(&mut self, pod: &Pod, info: &NodeInfo, cluster: &Cluster) -> Option<Rejected> {
-        self.rejection_with_nominated_pods(pod, info, cluster).or_else(|| self.first_rejection(info, cluster))
+        self.rejection_with_nominated_pods(pod, info, cluster)
+            .or_else(|| self.first_rejection(info, cluster))
     }
 
-    fn rejection_with_nominated_pods(&mut self, pod: &Pod, info: &NodeInfo, cluster: &Cluster) -> Option<Rejected> {
+    fn rejection_with_nominated_pods(
+        &mut self,
+        pod: &Pod,
+        info: &NodeInfo,
+        cluster: &Cluster,
+    ) -> Option<Rejected> {
         let goes_first = |other: &&Arc<Pod>| {
-            other.key != pod.key && other.class.priority >= pod.class.priority && cluster.pod(&other.key).is_none()
+            other.key != pod.key
+                && other.class.priority >= pod.class.priority
+                && cluster.pod(&other.key).is_none()
         };
         let mut nominated_pods = info.nominated_pods.iter().filter(goes_first).peekable();
         nominated_pods.peek()?;
@@ -217,7 +261,8 @@ impl Cycle {
 
     fn first_rejection(&self, info: &NodeInfo, cluster: &Cluster) -> Option<Rejected> {
         self.stages.iter().filter(|stage| stage.filters).find_map(|stage| {
-            let rejection @ Rejection { is_resolvable, .. } = stage.state.filter(info, cluster).err()?;
+            let rejection @ Rejection { is_resolvable, .. } =
+                stage.state.filter(info, cluster).err()?;
             let reasons = stage.state.reasons(rejection, info, cluster);
             Some(Rejected { position: stage.position, is_resolvable, reasons })
         })

@@ -25,7 +25,8 @@ impl Diagnosis {
 
     /// `0/5 nodes are available: 2 …, 3 ….`
     pub fn message(&self, nodes: usize) -> String {
-        let counted = self.nodes_by_reason.iter().map(|(reason, count)| format!("{count} {reason}"));
+        let counted =
+            self.nodes_by_reason.iter().map(|(reason, count)| format!("{count} {reason}"));
         let mut parts: Vec<String> = counted.chain(self.pre_filter_message.clone()).collect();
         parts.sort();
         format!("0/{nodes} nodes are available: {}.", parts.join(", "))

@@ -11,8 +11,8 @@ pub mod score;
 pub use cycle::{Cycle, DryRun};
 pub use diagnosis::Diagnosis;
 pub use plugin::{
-    ClusterEvent, Plugin, PluginState, PostFilterResult, PreFilterResult, Preemption, Registration, Rejection, Scope,
-    arguments, duration, within,
+    ClusterEvent, Plugin, PluginState, PostFilterResult, PreFilterResult, Preemption, Registration,
+    Rejection, Scope, arguments, duration, within,
 };
 pub use plugin_set::PluginSet;
 pub use profile::{Enabled, Profile};

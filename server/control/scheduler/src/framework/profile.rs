@@ -46,15 +46,26 @@ impl Profile {
 
     /// At how many feasible nodes the search stops: half of a small cluster, a tenth of 5,000 nodes, a twentieth at least.
     pub fn sample_size(&self, nodes: usize) -> usize {
-        let percentage =
-            if self.percentage > 0 { self.percentage } else { 50_usize.saturating_sub(nodes / 125).max(5) };
+        let percentage = if self.percentage > 0 {
+            self.percentage
+        } else {
+            50_usize.saturating_sub(nodes / 125).max(5)
+        };
         (nodes * percentage / 100).max(SAMPLE_MIN)
     }
 
     /// Whether an event may help pods that these plugins have rejected.
-    pub fn queueing_hint(&self, rejecting: PluginSet, class: &PodClass, event: ClusterEvent<'_>) -> bool {
-        let mut plugins =
-            self.plugins.iter().enumerate().filter(|(position, _)| rejecting.with(*position) == rejecting);
+    pub fn queueing_hint(
+        &self,
+        rejecting: PluginSet,
+        class: &PodClass,
+        event: ClusterEvent<'_>,
+    ) -> bool {
+        let mut plugins = self
+            .plugins
+            .iter()
+            .enumerate()
+            .filter(|(position, _)| rejecting.with(*position) == rejecting);
         matches!(event, ClusterEvent::NodeAdded)
             || plugins.any(|(_, enabled)| enabled.plugin.queueing_hint(class, event))
     }

@@ -53,9 +53,14 @@ pub enum Action {
 impl Request {
     /// A patch that conflicts unless the object is still as given.
     pub(crate) fn patch<T: Cached>(object: &T, subresource: &'static str, patch: T) -> Self {
-        let version = PartialObjectMetadata::of(object.json()).metadata().text(ObjectMeta::RESOURCE_VERSION);
+        let version =
+            PartialObjectMetadata::of(object.json()).metadata().text(ObjectMeta::RESOURCE_VERSION);
         let mut patch = PartialObjectMetadata::from_json(patch.into_json());
         patch.metadata_mut().set_resource_version(version);
-        Self { resource: T::RESOURCE, key: key_of(object), action: Action::Patch(subresource, patch.into_json()) }
+        Self {
+            resource: T::RESOURCE,
+            key: key_of(object),
+            action: Action::Patch(subresource, patch.into_json()),
+        }
     }
 }

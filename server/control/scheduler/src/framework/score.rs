@@ -36,7 +36,10 @@ impl TryFrom<Vec<Point>> for Shape {
 
     fn try_from(points: Vec<Point>) -> Result<Self, String> {
         if points.is_empty() || !points.is_sorted_by(|a, b| a.utilization < b.utilization) {
-            return Err("shape: Invalid value: must have points in increasing order of utilization".to_owned());
+            return Err(
+                "shape: Invalid value: must have points in increasing order of utilization"
+                    .to_owned(),
+            );
         }
         let scaled = |point: Point| {
             let utilization = within("shape.utilization", point.utilization, 0..=100)?;
@@ -58,7 +61,8 @@ impl Shape {
     pub fn score(&self, used: i64, capacity: i64) -> i64 {
         let x = share(used, capacity);
         let next = self.0.partition_point(|(at, _)| *at < x);
-        let ((x0, y0), (x1, y1)) = (self.0[next.saturating_sub(1)], self.0[next.min(self.0.len() - 1)]);
+        let ((x0, y0), (x1, y1)) =
+            (self.0[next.saturating_sub(1)], self.0[next.min(self.0.len() - 1)]);
         if x0 == x1 { y0 } else { y0 + (y1 - y0) * (x - x0) / (x1 - x0) }
     }
 }

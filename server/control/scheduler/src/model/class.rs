@@ -6,8 +6,8 @@ use api_kinds::pod::tolerations::{AnyTaint, AnyToleration};
 use api_kinds::selector::Selector;
 use api_types::View;
 use api_types::core::{
-    self, ContainerPort, PodResourceClaim, PodResourceClaimStatus, PodSchedulingGroup, PreemptionPolicy, Protocol,
-    Volume,
+    self, ContainerPort, PodResourceClaim, PodResourceClaimStatus, PodSchedulingGroup,
+    PreemptionPolicy, Protocol, Volume,
 };
 use panic_boundary::Panic;
 
@@ -79,14 +79,25 @@ impl PodClass {
     pub fn of(id: ClassId, pod: &core::Pod) -> Self {
         let (metadata, spec) = (pod.metadata(), pod.spec());
         let (namespace, labels) = (metadata.namespace(), metadata.labels());
-        let owner = metadata.owner_references().iter().find(|owner| owner.controller() == Some(true));
-        let (affinity, anti_affinity) = (spec.affinity().pod_affinity(), spec.affinity().pod_anti_affinity());
-        let preferred = PodTerm::preferred(affinity.preferred_during_scheduling_ignored_during_execution(), metadata);
-        let avoided =
-            PodTerm::preferred(anti_affinity.preferred_during_scheduling_ignored_during_execution(), metadata);
-        let init = spec.init_containers().iter().map(|container| (container, is_sidecar(container)));
+        let owner =
+            metadata.owner_references().iter().find(|owner| owner.controller() == Some(true));
+        let (affinity, anti_affinity) =
+            (spec.affinity().pod_affinity(), spec.affinity().pod_anti_affinity());
+        let preferred = PodTerm::preferred(
+            affinity.preferred_during_scheduling_ignored_during_execution(),
+            metadata,
+        );
+        let avoided = PodTerm::preferred(
+            anti_affinity.preferred_during_scheduling_ignored_during_execution(),
+            metadata,
+        );
+        let init =
+            spec.init_containers().iter().map(|container| (container, is_sidecar(container)));
         let containers = init.chain(spec.containers().iter().map(|container| (container, true)));
-        let ports = containers.clone().filter(|(_, runs)| *runs).flat_map(|(container, _)| container.ports());
+        let ports = containers
+            .clone()
+            .filter(|(_, runs)| *runs)
+            .flat_map(|(container, _)| container.ports());
         let spread = spec.topology_spread_constraints().iter();
         let group = spec.scheduling_group().text(PodSchedulingGroup::POD_GROUP_NAME);
         Self {
@@ -101,12 +112,17 @@ impl PodClass {
             group: group.map(|name| format!("{namespace}/{name}")),
             request: Resources::requested_by(pod),
             non_zero_request: Resources::non_zero_requested_by(pod),
-            containers: containers.map(|(container, keeps_running)| Container::of(container, keeps_running)).collect(),
+            containers: containers
+                .map(|(container, keeps_running)| Container::of(container, keeps_running))
+                .collect(),
             host_ports: ports.filter_map(HostPort::of).collect(),
             node_selector: Selector::from_map(spec.node_selector().json()),
             node_affinity: NodeAffinity::of(spec.affinity().node_affinity()),
             tolerations: spec.tolerations().iter().map(Toleration::of).collect(),
-            affinity: PodTerm::required(affinity.required_during_scheduling_ignored_during_execution(), metadata),
+            affinity: PodTerm::required(
+                affinity.required_during_scheduling_ignored_during_execution(),
+                metadata,
+            ),
             anti_affinity: PodTerm::required(
                 anti_affinity.required_during_scheduling_ignored_during_execution(),
                 metadata,
@@ -116,14 +132,16 @@ impl PodClass {
             volumes: spec.volumes().as_slice().to_vec(),
             device_claims: spec.resource_claims().as_slice().to_vec(),
             generated_claims: pod.status().resource_claim_statuses().as_slice().to_vec(),
-            is_user_namespace_on_host_network: spec.host_network() == Some(true) && spec.host_users() == Some(false),
+            is_user_namespace_on_host_network: spec.host_network() == Some(true)
+                && spec.host_users() == Some(false),
             decoding_panic: None,
         }
     }
 
     /// Whether a node matches `nodeSelector` and the required node affinity.
     pub fn admits(&self, node: &Node) -> bool {
-        self.node_selector.matches_json(node.labels.json()) && self.node_affinity.required.matches(node)
+        self.node_selector.matches_json(node.labels.json())
+            && self.node_affinity.required.matches(node)
     }
 
     pub fn tolerates(&self, taint: &impl AnyTaint) -> bool {
@@ -137,7 +155,10 @@ impl PodClass {
 
     /// All terms of pod affinity and anti-affinity.
     pub fn pod_terms(&self) -> impl Iterator<Item = &PodTerm> {
-        self.affinity.iter().chain(&self.anti_affinity).chain(self.preferences.iter().map(|(_, term)| term))
+        self.affinity
+            .iter()
+            .chain(&self.anti_affinity)
+            .chain(self.preferences.iter().map(|(_, term)| term))
     }
 
     /// The key of an object in its namespace.
@@ -153,7 +174,10 @@ impl Container {
             image: container.image().into(),
             request: Resources::of(container.resources().requests()),
             keeps_running,
-            restarts_all: container.restart_policy_rules().iter().any(|rule| rule.action() == "RestartAllContainers"),
+            restarts_all: container
+                .restart_policy_rules()
+                .iter()
+                .any(|rule| rule.action() == "RestartAllContainers"),
         }
     }
 }

@@ -42,7 +42,10 @@ impl Node {
             name: node.metadata().name().into(),
             labels: node.metadata().labels().clone(),
             is_cordoned: spec.unschedulable() == Some(true),
-            is_simulated: status.node_info().container_runtime_version().starts_with("simulated://"),
+            is_simulated: status
+                .node_info()
+                .container_runtime_version()
+                .starts_with("simulated://"),
             taints: spec.taints().iter().map(|taint| taint.fields().into()).collect(),
             allocatable: Resources::of(status.allocatable()),
             images: status.images().iter().flat_map(sizes).collect(),
@@ -63,7 +66,10 @@ fn sizes(image: &ContainerImage) -> impl Iterator<Item = (Text, i64)> {
 impl Taint {
     /// Whether it keeps away new pods that do not tolerate it.
     pub fn is_hard(&self) -> bool {
-        matches!(TaintEffect::parse(&self.effect), Some(TaintEffect::NoSchedule | TaintEffect::NoExecute))
+        matches!(
+            TaintEffect::parse(&self.effect),
+            Some(TaintEffect::NoSchedule | TaintEffect::NoExecute)
+        )
     }
 }
 

@@ -31,7 +31,10 @@ macro_rules! part {
 }
 
 part!(PodJson { raw: [], nested: {metadata: Metadata<'a>, spec: Spec<'a>, status: Status<'a>} });
-part!(Metadata { raw: [namespace, labels, owner_references], own: [name, uid, deletion_timestamp] });
+part!(Metadata {
+    raw: [namespace, labels, owner_references],
+    own: [name, uid, deletion_timestamp]
+});
 part!(Spec {
     raw: [
         scheduler_name, scheduling_gates, scheduling_group, priority, preemption_policy, overhead, resources, node_selector,
@@ -42,7 +45,15 @@ part!(Spec {
 });
 part!(Container { raw: [name, image, resources, ports, restart_policy, restart_policy_rules] });
 part!(Volume {
-    raw: [name, persistent_volume_claim, ephemeral, gce_persistent_disk, aws_elastic_block_store, iscsi, rbd]
+    raw: [
+        name,
+        persistent_volume_claim,
+        ephemeral,
+        gce_persistent_disk,
+        aws_elastic_block_store,
+        iscsi,
+        rbd
+    ]
 });
 part!(Status {
     raw: [resource_claim_statuses, resources, allocated_resources],
@@ -65,11 +76,17 @@ impl PodJson<'_> {
     /// Drops the items that differ among the pods of a template and do not matter, as the token's volume with its random name.
     fn drop_irrelevant(&mut self) {
         self.spec.volumes.retain(|volume| {
-            let disk = volume.gce_persistent_disk.or(volume.aws_elastic_block_store).or(volume.iscsi).or(volume.rbd);
+            let disk = volume
+                .gce_persistent_disk
+                .or(volume.aws_elastic_block_store)
+                .or(volume.iscsi)
+                .or(volume.rbd);
             volume.persistent_volume_claim.or(volume.ephemeral).or(disk).is_some()
         });
         self.status.conditions.retain(|condition| word(condition.reason) == "Infeasible");
-        for statuses in [&mut self.status.container_statuses, &mut self.status.init_container_statuses] {
+        for statuses in
+            [&mut self.status.container_statuses, &mut self.status.init_container_statuses]
+        {
             statuses.retain(|status| status.resources.or(status.allocated_resources).is_some());
         }
     }
@@ -88,8 +105,16 @@ pub struct PodReader {
 
 impl PodReader {
     pub fn new<'a>(scheduler_names: impl Iterator<Item = &'a str>, seed: u64) -> Self {
-        let marks = scheduler_names.chain(["nodeName"]).map(|word| Finder::new(&format!("\"{word}\"")).into_owned());
-        Self { seed, marks: marks.collect(), classes: HashMap::new(), sweep_at: 0, buffer: Vec::new() }
+        let marks = scheduler_names
+            .chain(["nodeName"])
+            .map(|word| Finder::new(&format!("\"{word}\"")).into_owned());
+        Self {
+            seed,
+            marks: marks.collect(),
+            classes: HashMap::new(),
+            sweep_at: 0,
+            buffer: Vec::new(),
+        }
     }
 
     /// `None` for a pod that is plainly of no concern: it has finished, or waits for another scheduler.
@@ -97,7 +122,10 @@ impl PodReader {
         let value = entry.value_without_managed_fields();
         self.marks.iter().find_map(|mark| mark.find(&value))?;
         let mut json: PodJson<'_> = api_json::from_slice(&value).ok()?;
-        if matches!(PodPhase::parse(word(json.status.phase)), Some(PodPhase::Succeeded | PodPhase::Failed)) {
+        if matches!(
+            PodPhase::parse(word(json.status.phase)),
+            Some(PodPhase::Succeeded | PodPhase::Failed)
+        ) {
             return None;
         }
         json.drop_irrelevant();
@@ -126,11 +154,13 @@ impl PodReader {
             self.sweep_at = 2 * self.classes.len();
         }
         let fields = core::Pod::from_json(api_json::from_slice(&self.buffer).ok()?);
-        let class = Arc::new(contain(Part::View, || PodClass::of(id, &fields)).unwrap_or_else(|panic| {
-            let (namespace, scheduler_name) = (word(json.metadata.namespace), word(json.spec.scheduler_name));
-            let bare = typed!(core::Pod { metadata: { namespace }, spec: { scheduler_name } });
-            PodClass { decoding_panic: Some(panic), ..PodClass::of(id, &bare) }
-        }));
+        let class =
+            Arc::new(contain(Part::View, || PodClass::of(id, &fields)).unwrap_or_else(|panic| {
+                let (namespace, scheduler_name) =
+                    (word(json.metadata.namespace), word(json.spec.scheduler_name));
+                let bare = typed!(core::Pod { metadata: { namespace }, spec: { scheduler_name } });
+                PodClass { decoding_panic: Some(panic), ..PodClass::of(id, &bare) }
+            }));
         self.classes.insert(id, Arc::downgrade(&class));
         Some(class)
     }
@@ -154,7 +184,8 @@ mod tests {
             restart_policy: "Always",
             restart_policy_rules: [],
         });
-        let status = typed!(core::ContainerStatus { name: "c", resources: {}, allocated_resources: {} });
+        let status =
+            typed!(core::ContainerStatus { name: "c", resources: {}, allocated_resources: {} });
         let shared = typed!(core::Pod {
             metadata: { namespace: "ns", labels: {}, owner_references: [] },
             spec: {

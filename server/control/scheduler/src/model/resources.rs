@@ -10,7 +10,9 @@ use api_types::quantity::Quantity;
 
 /// What scores assume for a container without requests, as in kube-scheduler: such pods must not pile up on one node.
 static DEFAULT_REQUESTS: LazyLock<requests::Resources> = LazyLock::new(|| {
-    [("cpu", Quantity::from_milli(100)), ("memory", Quantity::from_value(200 << 20))].into_iter().collect()
+    [("cpu", Quantity::from_milli(100)), ("memory", Quantity::from_value(200 << 20))]
+        .into_iter()
+        .collect()
 });
 
 /// Quantities by resource: thousandths of a core, else whole units.
@@ -27,7 +29,9 @@ pub struct Resources {
 impl Resources {
     /// Reads a `ResourceList`.
     pub fn of(list: &ResourceList) -> Self {
-        Self::of_amounts(list.iter().map(|(name, amount)| (name, amount.quantity().unwrap_or_default())))
+        Self::of_amounts(
+            list.iter().map(|(name, amount)| (name, amount.quantity().unwrap_or_default())),
+        )
     }
 
     /// The room that a pod takes on its node.

@@ -4,8 +4,8 @@ use api_json::Text;
 use api_kinds::pod::tolerations::{AnyTaint, AnyToleration, TaintFields};
 use api_kinds::selector::{NodeSelector, NodeTerm, Operator, Requirement, SelectedNode, Selector};
 use api_types::core::{
-    self, NodeInclusionPolicy, PodAffinityTerm, TopologySpreadConstraint, UnsatisfiableConstraintAction,
-    WeightedPodAffinityTerm,
+    self, NodeInclusionPolicy, PodAffinityTerm, TopologySpreadConstraint,
+    UnsatisfiableConstraintAction, WeightedPodAffinityTerm,
 };
 use api_types::meta::{LabelSelector, ObjectMeta};
 use api_types::{ListOf, View};
@@ -56,8 +56,12 @@ impl NodeAffinity {
     pub fn of(affinity: &core::NodeAffinity) -> Self {
         let preferred = affinity.preferred_during_scheduling_ignored_during_execution().iter();
         Self {
-            required: NodeSelector::of(affinity.required_during_scheduling_ignored_during_execution()),
-            preferred: preferred.map(|term| (term.weight().unwrap_or(0), NodeTerm::of(term.preference()))).collect(),
+            required: NodeSelector::of(
+                affinity.required_during_scheduling_ignored_during_execution(),
+            ),
+            preferred: preferred
+                .map(|term| (term.weight().unwrap_or(0), NodeTerm::of(term.preference())))
+                .collect(),
         }
     }
 }
@@ -78,8 +82,13 @@ impl PodTerm {
     }
 
     /// The preferred terms, with their weights.
-    pub fn preferred(terms: &[WeightedPodAffinityTerm], metadata: &ObjectMeta) -> impl Iterator<Item = (i64, Self)> {
-        terms.iter().map(|term| (term.weight().unwrap_or(0), Self::of(term.pod_affinity_term(), metadata)))
+    pub fn preferred(
+        terms: &[WeightedPodAffinityTerm],
+        metadata: &ObjectMeta,
+    ) -> impl Iterator<Item = (i64, Self)> {
+        terms
+            .iter()
+            .map(|term| (term.weight().unwrap_or(0), Self::of(term.pod_affinity_term(), metadata)))
     }
 
     /// The namespace of the pods that it selects, if there is just one.
@@ -92,13 +101,19 @@ impl PodTerm {
 
     fn of(term: &PodAffinityTerm, metadata: &ObjectMeta) -> Self {
         let mut namespaces: Vec<Text> = term.namespaces().iter().map(Text::from).collect();
-        let namespace_selector =
-            term.namespace_selector().present().map(|selector| Selector::from_object(selector.json()));
+        let namespace_selector = term
+            .namespace_selector()
+            .present()
+            .map(|selector| Selector::from_object(selector.json()));
         if namespaces.is_empty() && namespace_selector.is_none() {
             namespaces.push(metadata.namespace().into());
         }
-        let selector =
-            pod_selector(term.label_selector(), term.match_label_keys(), term.mismatch_label_keys(), metadata.labels());
+        let selector = pod_selector(
+            term.label_selector(),
+            term.match_label_keys(),
+            term.mismatch_label_keys(),
+            metadata.labels(),
+        );
         Self { selector, namespaces, namespace_selector, topology_key: term.topology_key().into() }
     }
 }
@@ -124,7 +139,8 @@ impl SpreadConstraint {
         Self {
             max_skew: constraint.max_skew().unwrap_or(0),
             topology_key: constraint.topology_key().into(),
-            is_hard: constraint.when_unsatisfiable() != Some(UnsatisfiableConstraintAction::ScheduleAnyway),
+            is_hard: constraint.when_unsatisfiable()
+                != Some(UnsatisfiableConstraintAction::ScheduleAnyway),
             selector: pod_selector(
                 constraint.label_selector(),
                 constraint.match_label_keys(),
@@ -148,7 +164,9 @@ fn pod_selector(
     let mut selector = Selector::from_object(selector.json());
     let mut require = |keys: &ListOf<String>, operator: fn(String) -> Operator| {
         let own = keys.iter().filter_map(|key| Some((key.to_owned(), labels.get(key)?)));
-        selector.0.extend(own.map(|(key, value)| Requirement { key, operator: operator(value.to_owned()) }));
+        selector.0.extend(
+            own.map(|(key, value)| Requirement { key, operator: operator(value.to_owned()) }),
+        );
     };
     require(match_keys, Operator::Equals);
     require(mismatch_keys, Operator::NotEquals);

@@ -10,8 +10,12 @@ use crate::framework::score::ResourceWeight;
 use crate::framework::{Plugin, PluginState, PreFilterResult, Registration, arguments, score};
 use crate::model::Pod;
 
-pub const PLUGIN: Registration =
-    Registration { name: "NodeResourcesBalancedAllocation", points: &["preScore", "score"], weight: 1, build };
+pub const PLUGIN: Registration = Registration {
+    name: "NodeResourcesBalancedAllocation",
+    points: &["preScore", "score"],
+    weight: 1,
+    build,
+};
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -27,9 +31,17 @@ struct BalancedAllocation(Vec<ResourceWeight>);
 
 impl Plugin for BalancedAllocation {
     fn pre_filter(&self, pod: &Arc<Pod>, _: &Cluster) -> PreFilterResult {
-        let amounts = self.0.iter().map(|resource| (resource.name.clone(), pod.class.request.get(&resource.name)));
-        let amounts: Vec<_> = amounts.filter(|(name, amount)| *amount > 0 || !name.contains('/')).collect();
-        Ok(if amounts.iter().all(|(_, amount)| *amount == 0) { None } else { Some(Box::new(Amounts(amounts))) })
+        let amounts = self
+            .0
+            .iter()
+            .map(|resource| (resource.name.clone(), pod.class.request.get(&resource.name)));
+        let amounts: Vec<_> =
+            amounts.filter(|(name, amount)| *amount > 0 || !name.contains('/')).collect();
+        Ok(if amounts.iter().all(|(_, amount)| *amount == 0) {
+            None
+        } else {
+            Some(Box::new(Amounts(amounts)))
+        })
     }
 }
 
@@ -41,8 +53,10 @@ impl Amounts {
         let (mut count, mut sum, mut squares) = (0, 0, 0);
         for (name, amount) in &self.0 {
             let allocatable = info.node.allocatable.get(name);
-            let used = score::share(info.requested.get(name).saturating_add(pods * amount), allocatable);
-            (count, sum, squares) = (count + i64::from(allocatable > 0), sum + used, squares + used * used);
+            let used =
+                score::share(info.requested.get(name).saturating_add(pods * amount), allocatable);
+            (count, sum, squares) =
+                (count + i64::from(allocatable > 0), sum + used, squares + used * used);
         }
         (((count * squares - sum * sum) as f64).sqrt() / count.max(1) as f64) as i64
     }

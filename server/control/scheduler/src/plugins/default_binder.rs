@@ -2,8 +2,12 @@
 
 use crate::framework::{Plugin, Registration};
 
-pub const PLUGIN: Registration =
-    Registration { name: "DefaultBinder", points: &["bind"], weight: 0, build: |_| Ok(Box::new(DefaultBinder)) };
+pub const PLUGIN: Registration = Registration {
+    name: "DefaultBinder",
+    points: &["bind"],
+    weight: 0,
+    build: |_| Ok(Box::new(DefaultBinder)),
+};
 
 struct DefaultBinder;
 

@@ -34,7 +34,11 @@ struct Args {
 
 fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
     let args: Args = arguments(args)?;
-    let percentage = within("minCandidateNodesPercentage", args.min_candidate_nodes_percentage.unwrap_or(10), 0..=100)?;
+    let percentage = within(
+        "minCandidateNodesPercentage",
+        args.min_candidate_nodes_percentage.unwrap_or(10),
+        0..=100,
+    )?;
     let absolute = args.min_candidate_nodes_absolute.unwrap_or(100);
     Ok(Box::new(DefaultPreemption { percentage: percentage as usize, absolute }))
 }
@@ -54,16 +58,25 @@ impl Plugin for DefaultPreemption {
         cluster: &Cluster,
     ) -> Option<PostFilterResult> {
         if pod.class.never_preempts {
-            return Some(PostFilterResult::Impossible("not eligible due to preemptionPolicy=Never.".to_owned()));
+            return Some(PostFilterResult::Impossible(
+                "not eligible due to preemptionPolicy=Never.".to_owned(),
+            ));
         }
         let nodes = &diagnosis.resolvable;
-        let is_leaving = |other: &Arc<Pod>| other.is_deleting && other.class.priority < pod.class.priority;
-        if cluster.nomination(pod).is_some_and(|info| nodes.contains(&info.index) && info.pods.iter().any(is_leaving)) {
+        let is_leaving =
+            |other: &Arc<Pod>| other.is_deleting && other.class.priority < pod.class.priority;
+        if cluster
+            .nomination(pod)
+            .is_some_and(|info| nodes.contains(&info.index) && info.pods.iter().any(is_leaving))
+        {
             return Some(PostFilterResult::Wait);
         }
         Some(self.search(pod, cycle, nodes, cluster).map_or_else(
             |mut obstacles| {
-                obstacles.add("Preemption is not helpful for scheduling", cluster.order().len() - nodes.len());
+                obstacles.add(
+                    "Preemption is not helpful for scheduling",
+                    cluster.order().len() - nodes.len(),
+                );
                 PostFilterResult::Impossible(obstacles.message(cluster.order().len()))
             },
             PostFilterResult::Preempt,
@@ -100,10 +113,18 @@ impl DefaultPreemption {
 }
 
 /// Takes all pods of lower priority off the node, then lets back those that can stay: the protected first, then by importance.
-fn select_victims(pod: &Pod, cycle: &mut Cycle, info: &NodeInfo, cluster: &Cluster) -> Result<Preemption, Vec<String>> {
+fn select_victims(
+    pod: &Pod,
+    cycle: &mut Cycle,
+    info: &NodeInfo,
+    cluster: &Cluster,
+) -> Result<Preemption, Vec<String>> {
     let is_peer = |other: &Pod| pod.class.group.is_some() && other.class.group == pod.class.group;
-    let mut lower: Vec<_> =
-        info.pods.iter().filter(|other| other.class.priority < pod.class.priority && !is_peer(other)).collect();
+    let mut lower: Vec<_> = info
+        .pods
+        .iter()
+        .filter(|other| other.class.priority < pod.class.priority && !is_peer(other))
+        .collect();
     if lower.is_empty() {
         return Err(vec![NO_VICTIMS.to_owned()]);
     }
@@ -113,13 +134,17 @@ fn select_victims(pod: &Pod, cycle: &mut Cycle, info: &NodeInfo, cluster: &Clust
         return Err(reasons);
     }
     // A terminating pod is preferred only among equals: nodes are compared by the priorities of their victims.
-    lower
-        .sort_by_key(|other| (Reverse(other.class.priority), other.is_deleting, super::priority_sort::sort_key(other)));
+    lower.sort_by_key(|other| {
+        (Reverse(other.class.priority), other.is_deleting, super::priority_sort::sort_key(other))
+    });
     let mut allowances = BTreeMap::new();
-    let mut lower: Vec<_> =
-        lower.into_iter().map(|other| (other, exceeds_budget(other, &mut allowances, &cluster.objects))).collect();
+    let mut lower: Vec<_> = lower
+        .into_iter()
+        .map(|other| (other, exceeds_budget(other, &mut allowances, &cluster.objects)))
+        .collect();
     lower.sort_by_key(|(_, is_protected)| !is_protected);
-    let mut preemption = Preemption { node: info.node.name.clone(), victims: Vec::new(), violations: 0 };
+    let mut preemption =
+        Preemption { node: info.node.name.clone(), victims: Vec::new(), violations: 0 };
     for (other, is_protected) in lower {
         dry_run.add(other);
         if dry_run.rejection_reasons(pod).is_some() {
@@ -135,10 +160,13 @@ fn select_victims(pod: &Pod, cycle: &mut Cycle, info: &NodeInfo, cluster: &Clust
 fn exceeds_budget(pod: &Pod, allowances: &mut BTreeMap<String, i64>, objects: &Objects) -> bool {
     let mut exceeds = false;
     for budget in objects.in_namespace::<PodDisruptionBudget>(pod.namespace()) {
-        let (selector, status) = (Selector::from_object(budget.spec().selector().json()), budget.status());
+        let (selector, status) =
+            (Selector::from_object(budget.spec().selector().json()), budget.status());
         let is_charged = pod.is_deleting || status.disrupted_pods().contains_key(&pod.name);
         if !is_charged && !selector.is_empty() && selector.matches_json(pod.class.labels.json()) {
-            let left = allowances.entry(key_of(budget)).or_insert(status.disruptions_allowed().unwrap_or(0));
+            let left = allowances
+                .entry(key_of(budget))
+                .or_insert(status.disruptions_allowed().unwrap_or(0));
             *left -= 1;
             exceeds |= *left < 0;
         }
@@ -149,11 +177,20 @@ fn exceeds_budget(pod: &Pod, allowances: &mut BTreeMap<String, i64>, objects: &O
 /// The candidate that does the least harm: by violated budgets, the highest priority of a victim, the sum of priorities, the
 /// number of victims, and their youth.
 pub fn select_candidate(candidates: Vec<Preemption>) -> Option<Preemption> {
-    candidates.into_iter().filter(|candidate| !candidate.victims.is_empty()).min_by_key(|candidate| {
-        let priorities = candidate.victims.iter().map(|victim| victim.class.priority);
-        // The offset makes each term positive, so that a victim of negative priority counts too.
-        let sum: i64 = priorities.clone().map(|priority| priority - i64::from(i32::MIN)).sum();
-        let foremost = candidate.victims.iter().map(|victim| super::priority_sort::sort_key(victim)).min();
-        (candidate.violations, priorities.max(), sum, candidate.victims.len(), Reverse(foremost))
-    })
+    candidates.into_iter().filter(|candidate| !candidate.victims.is_empty()).min_by_key(
+        |candidate| {
+            let priorities = candidate.victims.iter().map(|victim| victim.class.priority);
+            // The offset makes each term positive, so that a victim of negative priority counts too.
+            let sum: i64 = priorities.clone().map(|priority| priority - i64::from(i32::MIN)).sum();
+            let foremost =
+                candidate.victims.iter().map(|victim| super::priority_sort::sort_key(victim)).min();
+            (
+                candidate.violations,
+                priorities.max(),
+                sum,
+                candidate.victims.len(),
+                Reverse(foremost),
+            )
+        },
+    )
 }

@@ -16,14 +16,23 @@ use crate::devices::allocator::{Solution, Unallocated, allocate};
 use crate::devices::requests::UnallocatedClaim;
 use crate::devices::{extended, pre_bind};
 use crate::framework::{
-    ClusterEvent, Cycle, Diagnosis, Plugin, PluginState, PostFilterResult, PreFilterResult, Registration, Rejection,
-    Reservation, Scope, arguments, duration, score,
+    ClusterEvent, Cycle, Diagnosis, Plugin, PluginState, PostFilterResult, PreFilterResult,
+    Registration, Rejection, Reservation, Scope, arguments, duration, score,
 };
 use crate::model::{Node, NodeSelector, Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
     name: "DynamicResources",
-    points: &["preEnqueue", "preFilter", "filter", "postFilter", "score", "reserve", "preBind", "podGroupPostFilter"],
+    points: &[
+        "preEnqueue",
+        "preFilter",
+        "filter",
+        "postFilter",
+        "score",
+        "reserve",
+        "preBind",
+        "podGroupPostFilter",
+    ],
     weight: 2,
     build,
 };
@@ -58,12 +67,18 @@ fn claims_of<'a>(pod: &Pod, objects: &'a Objects) -> Result<Vec<&'a ResourceClai
     for entry in &pod.class.device_claims {
         let named = entry.text(PodResourceClaim::RESOURCE_CLAIM_NAME);
         let generated = || {
-            let status = pod.class.generated_claims.iter().find(|status| status.name() == entry.name());
+            let status =
+                pod.class.generated_claims.iter().find(|status| status.name() == entry.name());
             status.map(|status| status.text(PodResourceClaimStatus::RESOURCE_CLAIM_NAME))
         };
-        let Some(name) = named.map(Some).or_else(generated).ok_or("ResourceClaim not created yet")? else { continue };
+        let Some(name) =
+            named.map(Some).or_else(generated).ok_or("ResourceClaim not created yet")?
+        else {
+            continue;
+        };
         let claim = objects.get::<ResourceClaim>(&pod.class.key_of(name)).filter(|claim| {
-            !claim.metadata().deletion_timestamp().is_present() && (named.is_some() || pod.owns(claim.metadata()))
+            !claim.metadata().deletion_timestamp().is_present()
+                && (named.is_some() || pod.owns(claim.metadata()))
         });
         claims.insert(name, claim.ok_or_else(|| format!("could not find ResourceClaim {name:?}"))?);
     }
@@ -77,7 +92,8 @@ fn extended_claim<'a>(pod: &Pod, objects: &'a Objects) -> Option<&'a ResourceCla
 }
 
 fn is_usable_on(claim: &ResourceClaim, node: &Node) -> bool {
-    NodeSelector::of(claim.status().allocation().node_selector()).matches(node) && !pre_bind::has_failed(claim)
+    NodeSelector::of(claim.status().allocation().node_selector()).matches(node)
+        && !pre_bind::has_failed(claim)
 }
 
 impl Plugin for DynamicResources {
@@ -89,7 +105,12 @@ impl Plugin for DynamicResources {
         let objects = &cluster.objects;
         let claims = claims_of(pod, objects)?;
         if claims.is_empty()
-            && pod.class.request.extended.keys().all(|name| extended::device_class(name, objects).is_none())
+            && pod
+                .class
+                .request
+                .extended
+                .keys()
+                .all(|name| extended::device_class(name, objects).is_none())
         {
             return Ok(None);
         }
@@ -117,7 +138,11 @@ impl Plugin for DynamicResources {
         let claims = claims_of(pod, objects).ok()?.into_iter().chain(extended_claim(pod, objects));
         let mut binding = claims.filter(|claim| {
             let is_stored = objects.stored(&key_of(*claim)) == Some(*claim);
-            is_stored && cluster.order().iter().any(|node| !is_usable_on(claim, &cluster.node(*node).node))
+            is_stored
+                && cluster
+                    .order()
+                    .iter()
+                    .any(|node| !is_usable_on(claim, &cluster.node(*node).node))
         });
         binding
             .find_map(|claim| pre_bind::deallocate(claim, pod))
@@ -129,7 +154,10 @@ impl Plugin for DynamicResources {
         matches!(
             event,
             ClusterEvent::NodeChanged(_)
-                | ClusterEvent::Object(ResourceClaim | ResourceSlice | DeviceClass | DeviceTaintRule, _)
+                | ClusterEvent::Object(
+                    ResourceClaim | ResourceSlice | DeviceClass | DeviceTaintRule,
+                    _
+                )
         )
     }
 }
@@ -148,7 +176,9 @@ impl Claims {
     fn add(&mut self, claim: &ResourceClaim, objects: &Objects) -> Result<(), String> {
         if !pre_bind::is_allocated(claim) {
             self.unallocated.push(UnallocatedClaim::of(claim, objects)?);
-        } else if pre_bind::consumers(claim).len() < CONSUMERS_MAX || pre_bind::is_reserved_for(claim, &self.pod) {
+        } else if pre_bind::consumers(claim).len() < CONSUMERS_MAX
+            || pre_bind::is_reserved_for(claim, &self.pod)
+        {
             self.allocated.push(claim.clone());
         } else {
             return Err("resourceclaim in use".to_owned());
@@ -191,7 +221,8 @@ impl PluginState for Claims {
     }
 
     fn filter(&self, info: &NodeInfo, cluster: &Cluster) -> Result<(), Rejection> {
-        Rejection::unresolvable(UNAVAILABLE).unless(self.solve(&info.node, &cluster.objects).is_ok())
+        Rejection::unresolvable(UNAVAILABLE)
+            .unless(self.solve(&info.node, &cluster.objects).is_ok())
     }
 
     fn reasons(&self, _: Rejection, info: &NodeInfo, cluster: &Cluster) -> Vec<String> {
@@ -199,19 +230,31 @@ impl PluginState for Claims {
     }
 
     fn normalize_score(&self, nodes: &[NodeIndex], cluster: &Cluster) -> Vec<i64> {
-        if self.unallocated.iter().flat_map(|claim| &claim.requests).all(|alternatives| alternatives.len() == 1) {
+        if self
+            .unallocated
+            .iter()
+            .flat_map(|claim| &claim.requests)
+            .all(|alternatives| alternatives.len() == 1)
+        {
             return Vec::new();
         }
-        let solutions = nodes.iter().map(|node| self.solve(&cluster.node(*node).node, &cluster.objects));
-        let rank_sums = score::normalized(solutions.map(|found| found.map_or(0, |found| found.rank_sum as i64)));
+        let solutions =
+            nodes.iter().map(|node| self.solve(&cluster.node(*node).node, &cluster.objects));
+        let rank_sums = score::normalized(
+            solutions.map(|found| found.map_or(0, |found| found.rank_sum as i64)),
+        );
         rank_sums.into_iter().map(|share| score::MAX - share).collect()
     }
 
     fn reserve(&self, info: &NodeInfo, cluster: &Cluster) -> Vec<Reservation> {
         let mut extended = extended::claim_for(&self.pod, &info.node, &cluster.objects);
-        let claims = self.solve(&info.node, &cluster.objects).into_iter().flat_map(|solution| solution.claims);
+        let claims = self
+            .solve(&info.node, &cluster.objects)
+            .into_iter()
+            .flat_map(|solution| solution.claims);
         let reserve = |claim: ResourceClaim| {
-            let own = extended.take_if(|made| made.claim.metadata().name() == claim.metadata().name());
+            let own =
+                extended.take_if(|made| made.claim.metadata().name() == claim.metadata().name());
             pre_bind::reserve(claim, &self.pod, own.map(|made| made.pod_status), self.timeout)
         };
         claims.map(reserve).collect()

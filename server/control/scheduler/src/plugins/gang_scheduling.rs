@@ -33,7 +33,10 @@ pub(super) fn group_of<'a>(pod: &Pod, cluster: &'a Cluster) -> Option<&'a PodGro
 }
 
 /// The pods of a pod's group that have nodes and are not being deleted.
-pub(super) fn placed_members<'a>(pod: &'a Pod, cluster: &'a Cluster) -> impl Iterator<Item = &'a Arc<Pod>> {
+pub(super) fn placed_members<'a>(
+    pod: &'a Pod,
+    cluster: &'a Cluster,
+) -> impl Iterator<Item = &'a Arc<Pod>> {
     let keys = pod.class.group.iter().flat_map(|group| cluster.placements.by_group.get(group));
     keys.filter_map(|key| Some(cluster.pod(key)?.0)).filter(|member| !member.is_deleting)
 }
@@ -49,14 +52,18 @@ pub struct Gang {
 
 /// The pod's gang; `None` when the pod may be scheduled alone.
 pub fn incomplete_gang(pod: &Pod, cluster: &Cluster) -> Option<Gang> {
-    let min_count = usize::try_from(group_of(pod, cluster)?.spec().scheduling_policy().gang().min_count()?).ok()?;
+    let min_count =
+        usize::try_from(group_of(pod, cluster)?.spec().scheduling_policy().gang().min_count()?)
+            .ok()?;
     let missing = min_count - placed_members(pod, cluster).take(min_count).count();
     (missing > 0).then_some(Gang { key: pod.class.group.clone()?, min_count, missing })
 }
 
 /// The pods that go with a victim of preemption: itself, or its whole group if that has the disruption mode `all`.
 pub fn disrupted_with(victim: &Arc<Pod>, cluster: &Cluster) -> Vec<Arc<Pod>> {
-    if group_of(victim, cluster).is_some_and(|group| group.spec().disruption_mode().all().is_present()) {
+    if group_of(victim, cluster)
+        .is_some_and(|group| group.spec().disruption_mode().all().is_present())
+    {
         placed_members(victim, cluster).cloned().collect()
     } else {
         vec![victim.clone()]

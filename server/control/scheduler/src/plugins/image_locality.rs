@@ -11,8 +11,12 @@ const BYTES_MIN: i64 = 23 << 20;
 /// The size per container that gets the best score, as in kube-scheduler.
 const CONTAINER_BYTES_MAX: i64 = 1000 << 20;
 
-pub const PLUGIN: Registration =
-    Registration { name: "ImageLocality", points: &["score"], weight: 1, build: |_| Ok(Box::new(ImageLocality)) };
+pub const PLUGIN: Registration = Registration {
+    name: "ImageLocality",
+    points: &["score"],
+    weight: 1,
+    build: |_| Ok(Box::new(ImageLocality)),
+};
 
 struct ImageLocality;
 
@@ -21,11 +25,17 @@ impl Plugin for ImageLocality {
         let with_spread = |image: &str| {
             let has_tag = image.rfind(':') > image.rfind('/');
             let name = if has_tag { image.to_owned() } else { format!("{image}:latest") };
-            let spread = cluster.nodes_with_image(&name) as f64 / cluster.order().len().max(1) as f64;
+            let spread =
+                cluster.nodes_with_image(&name) as f64 / cluster.order().len().max(1) as f64;
             (name, spread)
         };
-        let images: Vec<_> = pod.class.containers.iter().map(|container| with_spread(&container.image)).collect();
-        Ok(if images.iter().any(|(_, spread)| *spread > 0.0) { Some(Box::new(Images(images))) } else { None })
+        let images: Vec<_> =
+            pod.class.containers.iter().map(|container| with_spread(&container.image)).collect();
+        Ok(if images.iter().any(|(_, spread)| *spread > 0.0) {
+            Some(Box::new(Images(images)))
+        } else {
+            None
+        })
     }
 }
 
@@ -34,8 +44,14 @@ struct Images(Vec<(String, f64)>);
 
 impl PluginState for Images {
     fn score(&self, info: &NodeInfo, _: &Cluster) -> i64 {
-        let present = self.0.iter().filter_map(|(name, spread)| Some(*info.node.images.get(&**name)? as f64 * spread));
+        let present = self
+            .0
+            .iter()
+            .filter_map(|(name, spread)| Some(*info.node.images.get(&**name)? as f64 * spread));
         let bytes = present.sum::<f64>() as i64;
-        score::share(bytes.saturating_sub(BYTES_MIN), CONTAINER_BYTES_MAX * self.0.len() as i64 - BYTES_MIN)
+        score::share(
+            bytes.saturating_sub(BYTES_MIN),
+            CONTAINER_BYTES_MAX * self.0.len() as i64 - BYTES_MIN,
+        )
     }
 }

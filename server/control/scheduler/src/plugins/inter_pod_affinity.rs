@@ -11,15 +11,22 @@ use serde::Deserialize;
 
 use crate::cache::{Cluster, Domains, NodeIndex, NodeInfo, Resource};
 use crate::framework::{
-    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope, arguments, score, within,
+    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope, arguments,
+    score, within,
 };
 use crate::model::{Pod, PodClass, PodTerm};
 
-pub const PLUGIN: Registration =
-    Registration { name: "InterPodAffinity", points: &["preFilter", "filter", "preScore", "score"], weight: 2, build };
+pub const PLUGIN: Registration = Registration {
+    name: "InterPodAffinity",
+    points: &["preFilter", "filter", "preScore", "score"],
+    weight: 2,
+    build,
+};
 
-const AFFINITY_MISMATCH: Rejection = Rejection::unresolvable("node(s) didn't match pod affinity rules");
-const ANTI_AFFINITY_MISMATCH: Rejection = Rejection::resolvable("node(s) didn't match pod anti-affinity rules");
+const AFFINITY_MISMATCH: Rejection =
+    Rejection::unresolvable("node(s) didn't match pod affinity rules");
+const ANTI_AFFINITY_MISMATCH: Rejection =
+    Rejection::resolvable("node(s) didn't match pod anti-affinity rules");
 const EXISTING_ANTI_AFFINITY: Rejection =
     Rejection::resolvable("node(s) didn't satisfy existing pods anti-affinity rules");
 
@@ -33,7 +40,11 @@ struct Args {
 fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
     let args: Args = arguments(args)?;
     Ok(Box::new(InterPodAffinity {
-        hard_weight: within("hardPodAffinityWeight", args.hard_pod_affinity_weight.unwrap_or(1), 0..=100)?,
+        hard_weight: within(
+            "hardPodAffinityWeight",
+            args.hard_pod_affinity_weight.unwrap_or(1),
+            0..=100,
+        )?,
         ignores_placed_preferences: args.ignore_preferred_terms_of_existing_pods,
     }))
 }
@@ -56,10 +67,16 @@ impl Plugin for InterPodAffinity {
         for term in &pod.class.affinity {
             state.tally(Relation::Wanted, &term.topology_key, cluster);
         }
-        let selected =
-            pod.class.pod_terms().flat_map(|term| cluster.placements.matching(term.only_namespace(), &term.selector));
+        let selected = pod
+            .class
+            .pod_terms()
+            .flat_map(|term| cluster.placements.matching(term.only_namespace(), &term.selector));
         let related = selected.chain(cluster.placements.selecting(&pod.class));
-        for placed in related.map(|placed| (placed.class.id, placed)).collect::<BTreeMap<_, _>>().into_values() {
+        for placed in related
+            .map(|placed| (placed.class.id, placed))
+            .collect::<BTreeMap<_, _>>()
+            .into_values()
+        {
             for (relation, key, weight) in state.relations(&placed.class, cluster) {
                 let tally = state.tally(relation, &key, cluster);
                 placed.nodes.iter().for_each(|(node, count)| tally.add(*node, weight * count.all));
@@ -69,13 +86,16 @@ impl Plugin for InterPodAffinity {
     }
 
     fn queueing_hint(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
-        let concerns =
-            |a: &PodClass, b: &PodClass| a.pod_terms().any(|term| term.selector.matches_json(b.labels.json()));
+        let concerns = |a: &PodClass, b: &PodClass| {
+            a.pod_terms().any(|term| term.selector.matches_json(b.labels.json()))
+        };
         match event {
             ClusterEvent::PodPlaced(other) => !class.affinity.is_empty() && concerns(class, other),
             ClusterEvent::PodLeft(other) => concerns(class, other) || concerns(other, class),
             ClusterEvent::Object(resource, _) => resource == Resource::Namespace,
-            ClusterEvent::NodeAdded | ClusterEvent::NodeChanged(_) | ClusterEvent::NodeRemoved => true,
+            ClusterEvent::NodeAdded | ClusterEvent::NodeChanged(_) | ClusterEvent::NodeRemoved => {
+                true
+            }
         }
     }
 }
@@ -148,10 +168,18 @@ impl AffinityCounts {
         }
         own.anti_affinity.iter().for_each(|term| relate(Relation::Avoided, term, other, 1));
         other.anti_affinity.iter().for_each(|term| relate(Relation::Avoiding, term, own, 1));
-        own.preferences.iter().for_each(|(weight, term)| relate(Relation::Weighted, term, other, *weight));
+        own.preferences
+            .iter()
+            .for_each(|(weight, term)| relate(Relation::Weighted, term, other, *weight));
         if !(self.plugin.ignores_placed_preferences && own.preferences.is_empty()) {
-            other.preferences.iter().for_each(|(weight, term)| relate(Relation::Weighted, term, own, *weight));
-            other.affinity.iter().for_each(|term| relate(Relation::Weighted, term, own, self.plugin.hard_weight));
+            other
+                .preferences
+                .iter()
+                .for_each(|(weight, term)| relate(Relation::Weighted, term, own, *weight));
+            other
+                .affinity
+                .iter()
+                .for_each(|term| relate(Relation::Weighted, term, own, self.plugin.hard_weight));
         }
         found
     }
@@ -160,7 +188,12 @@ impl AffinityCounts {
         let tallies = &mut self.tallies[relation as usize];
         let position = tallies.iter().position(|tally| tally.key == *key).unwrap_or_else(|| {
             let domains = cluster.domains(key);
-            tallies.push(DomainCounts { key: key.clone(), sums: vec![0; domains.count], domains, total: 0 });
+            tallies.push(DomainCounts {
+                key: key.clone(),
+                sums: vec![0; domains.count],
+                domains,
+                total: 0,
+            });
             tallies.len() - 1
         });
         &mut tallies[position]
@@ -176,8 +209,11 @@ impl PluginState for AffinityCounts {
         let [wanted, avoided, avoiding, _] = &self.tallies;
         let is_first = self.wants_itself && wanted.iter().all(|tally| tally.total == 0);
         let is_clear = |tally: &DomainCounts| tally.around(info.index).is_none_or(|pods| pods == 0);
-        AFFINITY_MISMATCH
-            .unless(wanted.iter().all(|tally| tally.around(info.index).is_some_and(|pods| pods > 0 || is_first)))?;
+        AFFINITY_MISMATCH.unless(
+            wanted
+                .iter()
+                .all(|tally| tally.around(info.index).is_some_and(|pods| pods > 0 || is_first)),
+        )?;
         ANTI_AFFINITY_MISMATCH.unless(avoided.iter().all(is_clear))?;
         EXISTING_ANTI_AFFINITY.unless(avoiding.iter().all(is_clear))
     }
@@ -187,7 +223,9 @@ impl PluginState for AffinityCounts {
         if weighted.is_empty() {
             return Vec::new();
         }
-        let sums = nodes.iter().map(|node| weighted.iter().filter_map(|tally| tally.around(*node)).sum::<i64>());
+        let sums = nodes
+            .iter()
+            .map(|node| weighted.iter().filter_map(|tally| tally.around(*node)).sum::<i64>());
         let least = sums.clone().min().unwrap_or(0);
         score::normalized(sums.map(|sum| sum - least))
     }

@@ -8,11 +8,17 @@ use api_types::View;
 use serde::Deserialize;
 
 use crate::cache::{Cluster, NodeIndex, NodeInfo};
-use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, arguments, score};
+use crate::framework::{
+    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, arguments, score,
+};
 use crate::model::{Node, NodeAffinity, Pod, PodClass};
 
-pub const PLUGIN: Registration =
-    Registration { name: "NodeAffinity", points: &["preFilter", "filter", "preScore", "score"], weight: 2, build };
+pub const PLUGIN: Registration = Registration {
+    name: "NodeAffinity",
+    points: &["preFilter", "filter", "preScore", "score"],
+    weight: 2,
+    build,
+};
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -58,7 +64,9 @@ impl PluginState for Terms {
         if preferred().next().is_none() {
             return Vec::new();
         }
-        let weight = |node: &Node| preferred().filter(|(_, term)| term.matches(node)).map(|(weight, _)| weight).sum();
+        let weight = |node: &Node| {
+            preferred().filter(|(_, term)| term.matches(node)).map(|(weight, _)| weight).sum()
+        };
         score::normalized(nodes.iter().map(|node| weight(&cluster.node(*node).node)))
     }
 }

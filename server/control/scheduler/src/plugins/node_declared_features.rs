@@ -5,7 +5,9 @@ use std::sync::Arc;
 use api_json::Text;
 
 use crate::cache::{Cluster, NodeInfo};
-use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection};
+use crate::framework::{
+    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection,
+};
 use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
@@ -26,8 +28,11 @@ impl Plugin for NodeDeclaredFeatures {
             ),
             ("UserNamespacesHostNetworkSupport", pod.class.is_user_namespace_on_host_network),
         ];
-        let needed: Vec<Text> =
-            features.into_iter().filter(|(_, is_needed)| *is_needed).map(|(name, _)| name.into()).collect();
+        let needed: Vec<Text> = features
+            .into_iter()
+            .filter(|(_, is_needed)| *is_needed)
+            .map(|(name, _)| name.into())
+            .collect();
         Ok(if needed.is_empty() { None } else { Some(Box::new(Needed(needed))) })
     }
 

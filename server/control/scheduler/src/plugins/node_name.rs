@@ -3,8 +3,12 @@
 
 use crate::framework::{Plugin, Registration};
 
-pub const PLUGIN: Registration =
-    Registration { name: "NodeName", points: &["preFilter", "filter"], weight: 0, build: |_| Ok(Box::new(NodeName)) };
+pub const PLUGIN: Registration = Registration {
+    name: "NodeName",
+    points: &["preFilter", "filter"],
+    weight: 0,
+    build: |_| Ok(Box::new(NodeName)),
+};
 
 struct NodeName;
 

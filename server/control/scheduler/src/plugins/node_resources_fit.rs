@@ -8,11 +8,17 @@ use serde::Deserialize;
 use crate::cache::{Cluster, NodeInfo, Resource};
 use crate::devices::extended;
 use crate::framework::score::{ResourceWeight, Shape};
-use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, arguments};
+use crate::framework::{
+    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, arguments,
+};
 use crate::model::{Pod, PodClass};
 
-pub const PLUGIN: Registration =
-    Registration { name: "NodeResourcesFit", points: &["preFilter", "filter", "preScore", "score"], weight: 1, build };
+pub const PLUGIN: Registration = Registration {
+    name: "NodeResourcesFit",
+    points: &["preFilter", "filter", "preScore", "score"],
+    weight: 1,
+    build,
+};
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -47,17 +53,23 @@ struct Ratio {
 /// Adds resources to `ignoredResources` of the plugin's arguments.
 pub fn ignore<'a>(args: &mut Value, resources: impl Iterator<Item = &'a str>) {
     const FIELD: &str = "ignoredResources";
-    let listed = args[FIELD].as_array().into_iter().flatten().filter(|name| name.is_string()).cloned();
+    let listed =
+        args[FIELD].as_array().into_iter().flatten().filter(|name| name.is_string()).cloned();
     args[FIELD] = listed.chain(resources.map(Value::from)).collect();
 }
 
 fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
-    let Args { ignored_resources: ignored, ignored_resource_groups: ignored_groups, scoring_strategy } =
-        arguments(args)?;
+    let Args {
+        ignored_resources: ignored,
+        ignored_resource_groups: ignored_groups,
+        scoring_strategy,
+    } = arguments(args)?;
     let shape = match scoring_strategy.r#type {
         StrategyType::LeastAllocated => Some(Shape::least_allocated()),
         StrategyType::MostAllocated => Some(Shape::most_allocated()),
-        StrategyType::RequestedToCapacityRatio => scoring_strategy.requested_to_capacity_ratio.shape,
+        StrategyType::RequestedToCapacityRatio => {
+            scoring_strategy.requested_to_capacity_ratio.shape
+        }
     };
     let shape = shape.ok_or("scoringStrategy.requestedToCapacityRatio.shape: Required value")?;
     let scored = ResourceWeight::completed(scoring_strategy.resources)?;
@@ -74,19 +86,24 @@ struct NodeResourcesFit {
 impl NodeResourcesFit {
     fn ignores(&self, name: &str) -> bool {
         let Some((group, _)) = name.split_once('/') else { return false };
-        self.ignored.iter().any(|ignored| ignored == name) || self.ignored_groups.iter().any(|ignored| ignored == group)
+        self.ignored.iter().any(|ignored| ignored == name)
+            || self.ignored_groups.iter().any(|ignored| ignored == group)
     }
 }
 
 impl Plugin for NodeResourcesFit {
     fn pre_filter(&self, pod: &Arc<Pod>, cluster: &Cluster) -> PreFilterResult {
         let class = pod.class.clone();
-        let needs = class.request.iter().filter(|(name, _)| !self.ignores(name)).map(|(name, amount)| {
-            let has_device_class = extended::device_class(name, &cluster.objects).is_some();
-            Need { name: name.to_owned(), amount, has_device_class }
-        });
+        let needs =
+            class.request.iter().filter(|(name, _)| !self.ignores(name)).map(|(name, amount)| {
+                let has_device_class = extended::device_class(name, &cluster.objects).is_some();
+                Need { name: name.to_owned(), amount, has_device_class }
+            });
         // An extended resource says nothing about a node to a pod that does not use it.
-        let scored = self.scored.iter().filter(|one| !one.name.contains('/') || class.request.get(&one.name) > 0);
+        let scored = self
+            .scored
+            .iter()
+            .filter(|one| !one.name.contains('/') || class.request.get(&one.name) > 0);
         let (needs, scored) = (needs.collect(), scored.cloned().collect());
         Ok(Some(Box::new(Needs { class, needs, scored, shape: self.shape.clone() })))
     }
@@ -116,7 +133,8 @@ impl Needs {
         self.needs.iter().filter(|need| {
             let allocatable = info.node.allocatable.get(&need.name);
             let is_delegated = need.has_device_class && allocatable == 0;
-            !is_delegated && need.amount > allocatable.saturating_sub(info.requested.get(&need.name))
+            !is_delegated
+                && need.amount > allocatable.saturating_sub(info.requested.get(&need.name))
         })
     }
 }
@@ -126,7 +144,8 @@ impl PluginState for Needs {
         if self.unmet(info).next().is_none() {
             return Ok(());
         }
-        let is_resolvable = self.unmet(info).all(|need| need.amount <= info.node.allocatable.get(&need.name));
+        let is_resolvable =
+            self.unmet(info).all(|need| need.amount <= info.node.allocatable.get(&need.name));
         Err(Rejection { reason: "Insufficient", is_resolvable })
     }
 
@@ -143,7 +162,10 @@ impl PluginState for Needs {
         for ResourceWeight { name, weight } in &self.scored {
             let allocatable = info.node.allocatable.get(name);
             if allocatable > 0 {
-                let used = info.non_zero_requested.get(name).saturating_add(self.class.non_zero_request.get(name));
+                let used = info
+                    .non_zero_requested
+                    .get(name)
+                    .saturating_add(self.class.non_zero_request.get(name));
                 sum += weight * self.shape.score(used, allocatable);
                 weights += weight;
             }

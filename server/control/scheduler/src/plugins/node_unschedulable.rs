@@ -7,7 +7,9 @@ use api_types::core::TaintEffect;
 use planted_bugs::planted_panic;
 
 use crate::cache::{Cluster, NodeInfo};
-use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection};
+use crate::framework::{
+    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection,
+};
 use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
@@ -17,8 +19,11 @@ pub const PLUGIN: Registration = Registration {
     build: |_| Ok(Box::new(NodeUnschedulable)),
 };
 
-const CORDON: TaintFields<'static> =
-    TaintFields { key: "node.kubernetes.io/unschedulable", value: "", effect: TaintEffect::NoSchedule.as_str() };
+const CORDON: TaintFields<'static> = TaintFields {
+    key: "node.kubernetes.io/unschedulable",
+    value: "",
+    effect: TaintEffect::NoSchedule.as_str(),
+};
 
 struct NodeUnschedulable;
 

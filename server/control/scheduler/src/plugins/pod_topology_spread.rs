@@ -8,25 +8,35 @@ use std::sync::Arc;
 use api_json::{Text, Value};
 use api_kinds::selector::Selector;
 use api_types::apps::{ReplicaSet, StatefulSet};
-use api_types::core::{ReplicationController, TopologySpreadConstraint, UnsatisfiableConstraintAction};
+use api_types::core::{
+    ReplicationController, TopologySpreadConstraint, UnsatisfiableConstraintAction,
+};
 use api_types::{View, typed};
 use serde::Deserialize;
 
 use crate::cache::{Cluster, Domains, NodeIndex, NodeInfo, Objects};
 use crate::framework::{
-    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope, arguments, score, within,
+    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope, arguments,
+    score, within,
 };
 use crate::model::{Labels, Pod, PodClass, SpreadConstraint};
 
-pub const PLUGIN: Registration =
-    Registration { name: "PodTopologySpread", points: &["preFilter", "filter", "preScore", "score"], weight: 2, build };
+pub const PLUGIN: Registration = Registration {
+    name: "PodTopologySpread",
+    points: &["preFilter", "filter", "preScore", "score"],
+    weight: 2,
+    build,
+};
 
-const SKEWED: Rejection = Rejection::resolvable("node(s) didn't match pod topology spread constraints");
-const UNLABELLED: Rejection =
-    Rejection::unresolvable("node(s) didn't match pod topology spread constraints (missing required label)");
+const SKEWED: Rejection =
+    Rejection::resolvable("node(s) didn't match pod topology spread constraints");
+const UNLABELLED: Rejection = Rejection::unresolvable(
+    "node(s) didn't match pod topology spread constraints (missing required label)",
+);
 
 /// kube-scheduler's default constraints: topology key and `maxSkew`.
-const SYSTEM_DEFAULTS: [(&str, i64); 2] = [("kubernetes.io/hostname", 3), ("topology.kubernetes.io/zone", 5)];
+const SYSTEM_DEFAULTS: [(&str, i64); 2] =
+    [("kubernetes.io/hostname", 3), ("topology.kubernetes.io/zone", 5)];
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -44,15 +54,29 @@ enum Defaulting {
 
 fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
     let Args { default_constraints, defaulting_type } = arguments(args)?;
-    let mut listed: Vec<_> = default_constraints.into_iter().map(TopologySpreadConstraint::from_json).collect();
+    let mut listed: Vec<_> =
+        default_constraints.into_iter().map(TopologySpreadConstraint::from_json).collect();
     let is_system = defaulting_type == Defaulting::System;
     for constraint in &listed {
-        within("defaultConstraints.maxSkew", constraint.max_skew().unwrap_or(0), 1..=i32::MAX.into())?;
+        within(
+            "defaultConstraints.maxSkew",
+            constraint.max_skew().unwrap_or(0),
+            1..=i32::MAX.into(),
+        )?;
         let has_action = constraint.when_unsatisfiable().is_some();
         if is_system {
-            return Err("defaultingType: Invalid value: \"System\": when .defaultConstraints are not empty".to_owned());
-        } else if !has_action || constraint.topology_key().is_empty() || constraint.label_selector().is_present() {
-            return Err("defaultConstraints: each needs topologyKey and whenUnsatisfiable, and no selector".to_owned());
+            return Err(
+                "defaultingType: Invalid value: \"System\": when .defaultConstraints are not empty"
+                    .to_owned(),
+            );
+        } else if !has_action
+            || constraint.topology_key().is_empty()
+            || constraint.label_selector().is_present()
+        {
+            return Err(
+                "defaultConstraints: each needs topologyKey and whenUnsatisfiable, and no selector"
+                    .to_owned(),
+            );
         }
     }
     if is_system {
@@ -61,7 +85,10 @@ fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
             typed!(TopologySpreadConstraint { topology_key, max_skew, when_unsatisfiable })
         }));
     }
-    let defaults = listed.iter().map(|constraint| SpreadConstraint::of(constraint, Labels::absent())).collect();
+    let defaults = listed
+        .iter()
+        .map(|constraint| SpreadConstraint::of(constraint, Labels::absent()))
+        .collect();
     Ok(Box::new(PodTopologySpread { defaults, is_system }))
 }
 
@@ -77,7 +104,9 @@ impl PodTopologySpread {
         }
         let selector = default_selector(class, objects);
         let defaults = self.defaults.iter().filter(|_| !selector.is_empty());
-        defaults.map(|default| SpreadConstraint { selector: selector.clone(), ..default.clone() }).collect()
+        defaults
+            .map(|default| SpreadConstraint { selector: selector.clone(), ..default.clone() })
+            .collect()
     }
 }
 
@@ -86,11 +115,15 @@ fn default_selector(class: &PodClass, objects: &Objects) -> Selector {
     let of_owner = class.owner.as_ref().and_then(|(kind, name)| {
         let key = class.key_of(name);
         Some(match &**kind {
-            "ReplicaSet" => Selector::from_object(objects.get::<ReplicaSet>(&key)?.spec().selector().json()),
-            "StatefulSet" => Selector::from_object(objects.get::<StatefulSet>(&key)?.spec().selector().json()),
-            "ReplicationController" => {
-                Selector::from_map(objects.get::<ReplicationController>(&key)?.spec().selector().json())
+            "ReplicaSet" => {
+                Selector::from_object(objects.get::<ReplicaSet>(&key)?.spec().selector().json())
             }
+            "StatefulSet" => {
+                Selector::from_object(objects.get::<StatefulSet>(&key)?.spec().selector().json())
+            }
+            "ReplicationController" => Selector::from_map(
+                objects.get::<ReplicationController>(&key)?.spec().selector().json(),
+            ),
             _ => return None,
         })
     });
@@ -107,23 +140,38 @@ impl Plugin for PodTopologySpread {
         // The system's defaults also serve clusters without zones.
         let needs_all_keys = !(class.spread.is_empty() && self.is_system);
         let tallies = |is_hard: bool| {
-            let chosen = || constraints.iter().filter(move |constraint| constraint.is_hard == is_hard);
-            let keys: Vec<_> =
-                chosen().filter(|_| needs_all_keys).map(|one| cluster.domains(&one.topology_key)).collect();
-            chosen().map(|constraint| DomainCounts::new(constraint, &keys, class, cluster)).collect()
+            let chosen =
+                || constraints.iter().filter(move |constraint| constraint.is_hard == is_hard);
+            let keys: Vec<_> = chosen()
+                .filter(|_| needs_all_keys)
+                .map(|one| cluster.domains(&one.topology_key))
+                .collect();
+            chosen()
+                .map(|constraint| DomainCounts::new(constraint, &keys, class, cluster))
+                .collect()
         };
         let namespace = class.namespace.clone();
-        Ok(Some(Box::new(Spread { namespace, hard: tallies(true), soft: tallies(false), needs_all_keys })))
+        Ok(Some(Box::new(Spread {
+            namespace,
+            hard: tallies(true),
+            soft: tallies(false),
+            needs_all_keys,
+        })))
     }
 
     fn queueing_hint(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
         match event {
             ClusterEvent::PodPlaced(other) | ClusterEvent::PodLeft(other) => {
-                let selects = |constraint: &SpreadConstraint| constraint.selector.matches_json(other.labels.json());
-                other.namespace == class.namespace && (class.spread.is_empty() || class.spread.iter().any(selects))
+                let selects = |constraint: &SpreadConstraint| {
+                    constraint.selector.matches_json(other.labels.json())
+                };
+                other.namespace == class.namespace
+                    && (class.spread.is_empty() || class.spread.iter().any(selects))
             }
             ClusterEvent::Object(..) => false,
-            ClusterEvent::NodeAdded | ClusterEvent::NodeChanged(_) | ClusterEvent::NodeRemoved => true,
+            ClusterEvent::NodeAdded | ClusterEvent::NodeChanged(_) | ClusterEvent::NodeRemoved => {
+                true
+            }
         }
     }
 }
@@ -144,7 +192,12 @@ struct DomainCounts {
 }
 
 impl DomainCounts {
-    fn new(constraint: &SpreadConstraint, needed_keys: &[Arc<Domains>], class: &PodClass, cluster: &Cluster) -> Self {
+    fn new(
+        constraint: &SpreadConstraint,
+        needed_keys: &[Arc<Domains>],
+        class: &PodClass,
+        cluster: &Cluster,
+    ) -> Self {
         let domains = cluster.domains(&constraint.topology_key);
         let is_eligible = |index| {
             let node = &cluster.node(index).node;
@@ -153,7 +206,8 @@ impl DomainCounts {
                 && (!constraint.honors_taints || class.tolerates_node(node))
         };
         let is_eligible: Vec<bool> = (0..cluster.slots()).map(is_eligible).collect();
-        let eligible_domains = count_domains(&domains, (0..cluster.slots()).filter(|node| is_eligible[*node]));
+        let eligible_domains =
+            count_domains(&domains, (0..cluster.slots()).filter(|node| is_eligible[*node]));
         let mut tally = Self {
             constraint: constraint.clone(),
             pods: vec![0; domains.count],
@@ -164,7 +218,9 @@ impl DomainCounts {
             floor: 0,
             selects_itself: constraint.selector.matches_json(class.labels.json()),
         };
-        for placed in cluster.placements.matching(Some(class.namespace.as_str()), &constraint.selector) {
+        for placed in
+            cluster.placements.matching(Some(class.namespace.as_str()), &constraint.selector)
+        {
             placed.nodes.iter().for_each(|(node, count)| tally.add(*node, count.staying));
         }
         tally
@@ -180,14 +236,17 @@ impl DomainCounts {
         if *self.histogram.entry(before).and_modify(|domains| *domains -= 1).or_default() == 0 {
             self.histogram.remove(&before);
         }
-        self.floor = self.histogram.keys().next().copied().filter(|_| self.has_enough_domains).unwrap_or(0);
+        self.floor =
+            self.histogram.keys().next().copied().filter(|_| self.has_enough_domains).unwrap_or(0);
     }
 }
 
 fn count_domains(domains: &Domains, nodes: impl Iterator<Item = NodeIndex>) -> i64 {
     let mut seen = vec![false; domains.count];
-    nodes.filter_map(|node| domains.of(node)).filter(|domain| !std::mem::replace(&mut seen[*domain], true)).count()
-        as i64
+    nodes
+        .filter_map(|node| domains.of(node))
+        .filter(|domain| !std::mem::replace(&mut seen[*domain], true))
+        .count() as i64
 }
 
 struct Spread {
@@ -206,7 +265,9 @@ impl PluginState for Spread {
     fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
         self.hard.iter().try_for_each(|tally| {
             let pods = tally.pods[tally.domains.of(info.index).ok_or(UNLABELLED)?];
-            SKEWED.unless(pods + i64::from(tally.selects_itself) - tally.floor <= tally.constraint.max_skew)
+            SKEWED.unless(
+                pods + i64::from(tally.selects_itself) - tally.floor <= tally.constraint.max_skew,
+            )
         })
     }
 
@@ -229,7 +290,10 @@ impl PluginState for Spread {
         let bounds = |(least, most): (f64, f64), sum: &f64| (least.min(*sum), most.max(*sum));
         let (least, most) = crowding.iter().flatten().fold((f64::MAX, 1.0), bounds);
         let scale = score::MAX as f64 / most;
-        crowding.iter().map(|sum| sum.map_or(0, |sum| score::MAX - ((sum - least) * scale) as i64)).collect()
+        crowding
+            .iter()
+            .map(|sum| sum.map_or(0, |sum| score::MAX - ((sum - least) * scale) as i64))
+            .collect()
     }
 
     fn update_with_pod(&mut self, pod: &Pod, node: NodeIndex, delta: i64, _: &Cluster) {

@@ -5,8 +5,12 @@ use std::cmp::Reverse;
 use crate::framework::{Plugin, Registration};
 use crate::model::Pod;
 
-pub const PLUGIN: Registration =
-    Registration { name: "PrioritySort", points: &["queueSort"], weight: 0, build: |_| Ok(Box::new(PrioritySort)) };
+pub const PLUGIN: Registration = Registration {
+    name: "PrioritySort",
+    points: &["queueSort"],
+    weight: 0,
+    build: |_| Ok(Box::new(PrioritySort)),
+};
 
 struct PrioritySort;
 

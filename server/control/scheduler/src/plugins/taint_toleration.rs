@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use crate::cache::{Cluster, NodeIndex, NodeInfo};
-use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, score};
+use crate::framework::{
+    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, score,
+};
 use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
@@ -30,7 +32,8 @@ struct Tolerations(Arc<PodClass>);
 
 impl PluginState for Tolerations {
     fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
-        Rejection::unresolvable("node(s) had untolerated taint(s)").unless(self.0.tolerates_node(&info.node))
+        Rejection::unresolvable("node(s) had untolerated taint(s)")
+            .unless(self.0.tolerates_node(&info.node))
     }
 
     fn normalize_score(&self, nodes: &[NodeIndex], cluster: &Cluster) -> Vec<i64> {
@@ -39,9 +42,13 @@ impl PluginState for Tolerations {
         }
         let untolerated = |node: &NodeIndex| {
             let node = &cluster.node(*node).node;
-            let taints = node.taints.iter().filter(|taint| !taint.is_hard() && !self.0.tolerates(*taint));
+            let taints =
+                node.taints.iter().filter(|taint| !taint.is_hard() && !self.0.tolerates(*taint));
             taints.count() as i64 + i64::from(node.is_simulated)
         };
-        score::normalized(nodes.iter().map(untolerated)).into_iter().map(|share| score::MAX - share).collect()
+        score::normalized(nodes.iter().map(untolerated))
+            .into_iter()
+            .map(|share| score::MAX - share)
+            .collect()
     }
 }

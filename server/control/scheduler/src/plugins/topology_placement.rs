@@ -6,7 +6,9 @@ use std::sync::Arc;
 use api_json::Text;
 
 use crate::cache::{Cluster, Domains, NodeIndex, NodeInfo};
-use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope};
+use crate::framework::{
+    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope,
+};
 use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
@@ -19,7 +21,8 @@ pub const PLUGIN: Registration = Registration {
 struct TopologyPlacementGenerator;
 
 fn topology_key(pod: &Pod, cluster: &Cluster) -> Option<Text> {
-    let constraints = super::gang_scheduling::group_of(pod, cluster)?.spec().scheduling_constraints();
+    let constraints =
+        super::gang_scheduling::group_of(pod, cluster)?.spec().scheduling_constraints();
     constraints.topology().first().map(|constraint| constraint.key().into())
 }
 
@@ -62,7 +65,11 @@ impl PluginState for SameDomain {
     }
 
     fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
-        let is_within = self.domains.of(info.index).is_some_and(|own| self.chosen.is_none_or(|chosen| chosen == own));
-        Rejection::unresolvable("node(s) didn't match the pod group's topology constraint").unless(is_within)
+        let is_within = self
+            .domains
+            .of(info.index)
+            .is_some_and(|own| self.chosen.is_none_or(|chosen| chosen == own));
+        Rejection::unresolvable("node(s) didn't match the pod group's topology constraint")
+            .unless(is_within)
     }
 }

@@ -63,7 +63,8 @@ impl Binder {
     }
 
     pub fn next_deadline(&self) -> Option<i64> {
-        let waiting = self.attempts.values().filter(|attempt| matches!(attempt.state, State::Waiting(_)));
+        let waiting =
+            self.attempts.values().filter(|attempt| matches!(attempt.state, State::Waiting(_)));
         waiting.map(|attempt| attempt.deadline_us).min()
     }
 }
@@ -73,17 +74,26 @@ impl Scheduler {
     pub(super) fn assume(&mut self, pod: &Arc<Pod>, node: NodeIndex, cycle: &Cycle) -> Assumption {
         let reservations = cycle.reserve(node, &self.cluster);
         if !planted!(VolumeBoundTwice) {
-            reservations.iter().for_each(|taken| self.cluster.objects.assume(taken.resource, &taken.assumed));
+            reservations
+                .iter()
+                .for_each(|taken| self.cluster.objects.assume(taken.resource, &taken.assumed));
         }
         if !planted!(AssumedPodForgotten) {
             self.cluster.place(pod, node);
         }
-        Assumption { pod: pod.clone(), node: self.cluster.node(node).node.name.clone(), reservations }
+        Assumption {
+            pod: pod.clone(),
+            node: self.cluster.node(node).node.name.clone(),
+            reservations,
+        }
     }
 
     /// Undoes [`Scheduler::assume`] before any other pod has been tried.
     pub(super) fn forget(&mut self, assumption: &Assumption) {
-        assumption.reservations.iter().for_each(|taken| self.cluster.objects.forget(taken.resource, &taken.assumed));
+        assumption
+            .reservations
+            .iter()
+            .for_each(|taken| self.cluster.objects.forget(taken.resource, &taken.assumed));
         self.cluster.unplace(&assumption.pod.key);
     }
 
@@ -93,15 +103,22 @@ impl Scheduler {
         let Some(timeout) = assumption.reservations.iter().map(|taken| taken.timeout).max() else {
             return self.bind(&assumption);
         };
-        let deadline_us = self.now_us.saturating_add(timeout.as_micros().try_into().unwrap_or(i64::MAX));
+        let deadline_us =
+            self.now_us.saturating_add(timeout.as_micros().try_into().unwrap_or(i64::MAX));
         self.binder.next_id += 1;
-        let attempt =
-            Attempt { assumption, deadline_us, rounds: 0, is_nominated: false, state: State::Written(0, None) };
+        let attempt = Attempt {
+            assumption,
+            deadline_us,
+            rounds: 0,
+            is_nominated: false,
+            state: State::Written(0, None),
+        };
         self.binder.attempts.insert(self.binder.next_id, attempt);
     }
 
     fn bind(&mut self, Assumption { pod, node, .. }: &Assumption) {
-        let extender = self.config.extenders_for(pod, |extender| !extender.bind_verb.is_empty()).pop();
+        let extender =
+            self.config.extenders_for(pod, |extender| !extender.bind_verb.is_empty()).pop();
         self.decisions.bindings.push(Binding { pod: pod.clone(), node: node.clone(), extender });
     }
 
@@ -117,7 +134,10 @@ impl Scheduler {
             };
             for taken in &attempt.assumption.reservations {
                 self.cluster.objects.forget(taken.resource, &taken.assumed);
-                self.hint(ClusterEvent::Object(taken.resource, &key_of(PartialObjectMetadata::of(&taken.assumed))));
+                self.hint(ClusterEvent::Object(
+                    taken.resource,
+                    &key_of(PartialObjectMetadata::of(&taken.assumed)),
+                ));
             }
             match result {
                 Ok(()) => self.bind(&attempt.assumption),
@@ -134,16 +154,21 @@ impl Scheduler {
         match &attempt.state {
             State::Writing(_) => return Poll::Pending,
             State::Written(revision, _) if self.revision < *revision => return Poll::Pending,
-            State::Written(_, Some(message)) => return Poll::Ready(Err(format!("running PreBind plugins: {message}"))),
+            State::Written(_, Some(message)) => {
+                return Poll::Ready(Err(format!("running PreBind plugins: {message}")));
+            }
             _ if self.queue.entry(pod).is_none() || self.cluster.find(node).is_none() => {
                 return Poll::Ready(Err(format!("the pod or node {node:?} is gone")));
             }
-            State::Waiting(version) if *version == self.cluster.objects.version && !is_late => return Poll::Pending,
+            State::Waiting(version) if *version == self.cluster.objects.version && !is_late => {
+                return Poll::Pending;
+            }
             State::Written(..) | State::Waiting(_) => {}
         }
         let (mut requests, mut waits) = (Vec::new(), false);
         for Reservation { plugin, pre_bind, .. } in reservations {
-            let failed = |why: &str| Poll::Ready(Err(format!("running PreBind plugin {plugin:?}: {why}")));
+            let failed =
+                |why: &str| Poll::Ready(Err(format!("running PreBind plugin {plugin:?}: {why}")));
             match pre_bind(&self.cluster.objects, wall_us) {
                 Step::Done => {}
                 Step::Failed(why) => return failed(&why),
@@ -168,7 +193,8 @@ impl Scheduler {
 
 /// Publishes the node of a pod that waits for a volume or a device, so that an autoscaler keeps that node.
 fn nomination(pod: &Pod, node: &str) -> Request {
-    let patch = typed!(core::Pod { metadata: { uid: pod.uid }, status: { nominated_node_name: node } });
+    let patch =
+        typed!(core::Pod { metadata: { uid: pod.uid }, status: { nominated_node_name: node } });
     let key = format!("{}/{}", pod.namespace(), pod.name);
     Request { resource: Resource::Pod, key, action: Action::Patch("status", patch.into_json()) }
 }

@@ -22,15 +22,17 @@ impl Scheduler {
         let Some((resource, key)) = Resource::locate(&entry.key) else { return };
         let live = (!is_deleted).then_some(entry);
         match resource {
-            Resource::Pod => match live.and_then(|entry| contain(Part::View, || self.reader.read(entry)).ok()?) {
-                Some(pod) if pod.node_name.is_empty() => self.put_pending(pod),
-                Some(pod) if planted!(BindingTwice) && planted_bugs::one_in(8) => {
-                    self.remove_pod(&pod.key);
-                    self.put_pending(pod);
+            Resource::Pod => {
+                match live.and_then(|entry| contain(Part::View, || self.reader.read(entry)).ok()?) {
+                    Some(pod) if pod.node_name.is_empty() => self.put_pending(pod),
+                    Some(pod) if planted!(BindingTwice) && planted_bugs::one_in(8) => {
+                        self.remove_pod(&pod.key);
+                        self.put_pending(pod);
+                    }
+                    Some(pod) => self.put_bound(pod),
+                    None => self.remove_pod(&entry.key),
                 }
-                Some(pod) => self.put_bound(pod),
-                None => self.remove_pod(&entry.key),
-            },
+            }
             Resource::Node => {
                 // A node that cannot be read gets no pods.
                 let read = || {
@@ -44,7 +46,10 @@ impl Scheduler {
                 // Prepared classes have read these.
                 if matches!(
                     resource,
-                    Resource::Namespace | Resource::Service | Resource::DeviceClass | Resource::PodGroup
+                    Resource::Namespace
+                        | Resource::Service
+                        | Resource::DeviceClass
+                        | Resource::PodGroup
                 ) {
                     self.cluster.break_journal();
                 }
@@ -56,7 +61,9 @@ impl Scheduler {
     pub(super) fn hint(&mut self, event: ClusterEvent<'_>) {
         let config = &self.config;
         self.queue.wake(|class, rejecting| {
-            let queueing_hint = || config.profile(class).is_some_and(|own| own.queueing_hint(rejecting, class, event));
+            let queueing_hint = || {
+                config.profile(class).is_some_and(|own| own.queueing_hint(rejecting, class, event))
+            };
             contain(Part::Scheduler, queueing_hint).unwrap_or(true)
         });
     }
@@ -79,7 +86,9 @@ impl Scheduler {
         }
         let pod = Arc::new(pod);
         // The nomination of an earlier leader or of an autoscaler holds until this scheduler has an opinion.
-        if self.queue.entry(&pod).is_none_or(|queued| queued.failures == 0) && self.cluster.pod(&pod.key).is_none() {
+        if self.queue.entry(&pod).is_none_or(|queued| queued.failures == 0)
+            && self.cluster.pod(&pod.key).is_none()
+        {
             self.nominate(&pod, pod.nominated_node_name.as_deref());
         }
         self.queue.put(pod);
@@ -88,10 +97,13 @@ impl Scheduler {
     fn put_bound(&mut self, pod: Pod) {
         let was_queued = self.dequeue(&pod.key);
         let known = self.cluster.pod(&pod.key).filter(|(_, info)| info.node.name == pod.node_name);
-        let known = known.filter(|(known, _)| known.is_deleting == pod.is_deleting).map(|(known, _)| &known.class);
+        let known = known
+            .filter(|(known, _)| known.is_deleting == pod.is_deleting)
+            .map(|(known, _)| &known.class);
         // The kubelet's first report of a pod's resources changes its class, and nothing that other pods depend on.
         let is_same = known.is_some_and(|known| {
-            known.id == pod.class.id || (known.request == pod.class.request && known.labels == pod.class.labels)
+            known.id == pod.class.id
+                || (known.request == pod.class.request && known.labels == pod.class.labels)
         });
         let class = pod.class.clone();
         if !is_same {

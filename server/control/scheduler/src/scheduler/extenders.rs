@@ -31,9 +31,12 @@ impl Scheduler {
         if extenders.is_empty() || nodes.is_empty() {
             return false;
         }
-        let args = ExtenderArgs::Nodes(nodes.iter().map(|node| self.cluster.node(*node).node.name.clone()).collect());
+        let args = ExtenderArgs::Nodes(
+            nodes.iter().map(|node| self.cluster.node(*node).node.name.clone()).collect(),
+        );
         self.decisions.extender_call = Some(ExtenderCall { pod: pod.clone(), extenders, args });
-        self.awaiting_extenders = Some(Pending { failure: Failure::new(pod, String::new()), candidates: Vec::new() });
+        self.awaiting_extenders =
+            Some(Pending { failure: Failure::new(pod, String::new()), candidates: Vec::new() });
         true
     }
 
@@ -44,12 +47,14 @@ impl Scheduler {
         candidates: Vec<Preemption>,
         rejecting: PluginSet,
     ) {
-        let extenders = self.config.extenders_for(&failure.pod, |extender| !extender.preempt_verb.is_empty());
+        let extenders =
+            self.config.extenders_for(&failure.pod, |extender| !extender.preempt_verb.is_empty());
         if extenders.is_empty() {
             return self.preempt_best_candidate(failure, candidates, Some(rejecting));
         }
         let args = ExtenderArgs::Preemptions(candidates.clone());
-        self.decisions.extender_call = Some(ExtenderCall { pod: failure.pod.clone(), extenders, args });
+        self.decisions.extender_call =
+            Some(ExtenderCall { pod: failure.pod.clone(), extenders, args });
         self.awaiting_extenders = Some(Pending { failure, candidates });
     }
 
@@ -68,7 +73,10 @@ impl Scheduler {
 
     pub(super) fn resume_after_extenders(&mut self, result: Result<ExtenderResult, String>) {
         let Some(pending) = self.awaiting_extenders.take() else { return };
-        let Some(pod) = self.queue.entry(&pending.failure.pod).map(|queued| queued.pod.clone()) else { return };
+        let Some(pod) = self.queue.entry(&pending.failure.pod).map(|queued| queued.pod.clone())
+        else {
+            return;
+        };
         self.contained(&pod, |this| this.resume(&pod, pending, result));
     }
 
@@ -80,20 +88,31 @@ impl Scheduler {
     ) {
         match result {
             Err(message) => self.abort(pod, message),
-            Ok(ExtenderResult::Nodes { scores, rejected }) => self.choose_among(pod, &scores, rejected),
+            Ok(ExtenderResult::Nodes { scores, rejected }) => {
+                self.choose_among(pod, &scores, rejected)
+            }
             Ok(ExtenderResult::Victims(approved)) => {
                 for candidate in &mut candidates {
                     let uids = approved.get(&candidate.node).map(Vec::as_slice).unwrap_or_default();
-                    let pods =
-                        self.cluster.find(&candidate.node).into_iter().flat_map(|node| &self.cluster.node(node).pods);
-                    candidate.victims = pods.filter(|other| uids.contains(&other.uid)).cloned().collect();
+                    let pods = self
+                        .cluster
+                        .find(&candidate.node)
+                        .into_iter()
+                        .flat_map(|node| &self.cluster.node(node).pods);
+                    candidate.victims =
+                        pods.filter(|other| uids.contains(&other.uid)).cloned().collect();
                 }
                 self.preempt_best_candidate(failure, candidates, None);
             }
         }
     }
 
-    fn choose_among(&mut self, pod: &Arc<Pod>, scores: &BTreeMap<Text, i64>, rejected: BTreeMap<Text, String>) {
+    fn choose_among(
+        &mut self,
+        pod: &Arc<Pod>,
+        scores: &BTreeMap<Text, i64>,
+        rejected: BTreeMap<Text, String>,
+    ) {
         let config = self.config.clone();
         let Some(profile) = config.profile(&pod.class) else { return };
         self.with_cycle(pod, profile, |this, cycle| {

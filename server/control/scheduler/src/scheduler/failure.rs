@@ -12,7 +12,13 @@ use crate::plugins::gang_scheduling;
 const REPORT_INTERVAL_US: i64 = 60_000_000;
 
 impl Scheduler {
-    pub(super) fn reject(&mut self, pod: &Arc<Pod>, profile: &Profile, cycle: &mut Cycle, diagnosis: &Diagnosis) {
+    pub(super) fn reject(
+        &mut self,
+        pod: &Arc<Pod>,
+        profile: &Profile,
+        cycle: &mut Cycle,
+        diagnosis: &Diagnosis,
+    ) {
         let nodes = self.cluster.order().len();
         if nodes == 0 {
             return self.handle_failure(
@@ -23,9 +29,12 @@ impl Scheduler {
         let mut failure = Failure::new(pod, diagnosis.message(nodes));
         match self.post_filter(pod, profile, cycle, diagnosis) {
             None => {}
-            Some(PostFilterResult::Impossible(why)) => failure.message += &format!(" preemption: {why}"),
+            Some(PostFilterResult::Impossible(why)) => {
+                failure.message += &format!(" preemption: {why}")
+            }
             Some(PostFilterResult::Wait) => {
-                failure.message += " preemption: not eligible due to a terminating pod on the nominated node.";
+                failure.message +=
+                    " preemption: not eligible due to a terminating pod on the nominated node.";
                 failure.nominated = self.cluster.nomination(pod).map(|info| info.node.name.clone());
             }
             Some(PostFilterResult::Release(requests)) => {
@@ -48,7 +57,9 @@ impl Scheduler {
     ) -> Option<PostFilterResult> {
         // Until the cache shows the evictions, a second search could choose further victims.
         let is_untouched = |victim: &Arc<Pod>| {
-            self.cluster.pod(&victim.key).is_some_and(|(known, _)| known.uid == victim.uid && !known.is_deleting)
+            self.cluster
+                .pod(&victim.key)
+                .is_some_and(|(known, _)| known.uid == victim.uid && !known.is_deleting)
         };
         if self.queue.entry(pod)?.victims.iter().any(is_untouched) {
             return Some(PostFilterResult::Wait);
@@ -58,24 +69,36 @@ impl Scheduler {
     }
 
     /// Adds a preemption to a failure. Nominated pods of lower priority lose the node.
-    pub(super) fn preempt(&mut self, failure: &mut Failure, Preemption { node, victims, .. }: Preemption) {
-        let nominated_pods = self.cluster.find(&node).map(|index| self.cluster.node(index).nominated_pods.clone());
-        for nominee in nominated_pods.iter().flatten().filter(|other| other.class.priority < failure.pod.class.priority)
+    pub(super) fn preempt(
+        &mut self,
+        failure: &mut Failure,
+        Preemption { node, victims, .. }: Preemption,
+    ) {
+        let nominated_pods =
+            self.cluster.find(&node).map(|index| self.cluster.node(index).nominated_pods.clone());
+        for nominee in nominated_pods
+            .iter()
+            .flatten()
+            .filter(|other| other.class.priority < failure.pod.class.priority)
         {
             self.nominate(nominee, None);
         }
         let staying = victims.iter().filter(|victim| !victim.is_deleting);
-        failure.victims = staying.flat_map(|victim| gang_scheduling::disrupted_with(victim, &self.cluster)).collect();
+        failure.victims = staying
+            .flat_map(|victim| gang_scheduling::disrupted_with(victim, &self.cluster))
+            .collect();
         failure.victims.sort_by(|a, b| a.key.cmp(&b.key));
         failure.victims.dedup_by(|a, b| a.key == b.key);
         failure.nominated = Some(node);
-        if let Some(queued) = self.queue.entry(&failure.pod).filter(|_| !failure.victims.is_empty()) {
+        if let Some(queued) = self.queue.entry(&failure.pod).filter(|_| !failure.victims.is_empty())
+        {
             queued.victims = failure.victims.clone().into();
         }
     }
 
     pub(super) fn retry_preemption(&mut self, pod: &Pod) {
-        let peers: Vec<_> = pod.class.group.iter().flat_map(|group| self.queue.members(group)).cloned().collect();
+        let peers: Vec<_> =
+            pod.class.group.iter().flat_map(|group| self.queue.members(group)).cloned().collect();
         for waiting in peers.iter().map(Arc::as_ref).chain([pod]) {
             if let Some(queued) = self.queue.entry(waiting) {
                 queued.victims = Arc::default();
@@ -100,9 +123,12 @@ impl Scheduler {
         self.cluster.retries += 1;
         self.queue.fail(&failure.pod, rejecting, self.now_us);
         let Some(queued) = self.queue.entry(&failure.pod) else { return };
-        let hash = xxhash_rust::xxh3::xxh3_64(format!("{}{:?}", failure.message, failure.nominated).as_bytes());
-        let is_known =
-            queued.reported.is_some_and(|(last, at_us)| last == hash && self.now_us < at_us + REPORT_INTERVAL_US);
+        let hash = xxhash_rust::xxh3::xxh3_64(
+            format!("{}{:?}", failure.message, failure.nominated).as_bytes(),
+        );
+        let is_known = queued
+            .reported
+            .is_some_and(|(last, at_us)| last == hash && self.now_us < at_us + REPORT_INTERVAL_US);
         if !(is_known && failure.victims.is_empty() && failure.releases.is_empty()) {
             queued.reported = Some((hash, self.now_us));
             self.decisions.failures.push(failure);

@@ -35,15 +35,28 @@ impl Scheduler {
         if assumed.len() >= gang.missing {
             assumed.into_iter().for_each(|assumption| self.commit(assumption));
             left.iter().for_each(|member| self.queue.fail(member, None, self.now_us));
-            return self.decisions.gangs.push(GangStatus { key: gang.key.clone(), unschedulable_reason: None });
+            return self
+                .decisions
+                .gangs
+                .push(GangStatus { key: gang.key.clone(), unschedulable_reason: None });
         }
-        let diagnosis = self.with_cycle(&left[0], profile, |this, cycle| cycle.diagnose(&left[0], &this.cluster));
-        let why =
-            diagnosis.map_or_else(|| "internal error".to_owned(), |found| found.message(self.cluster.order().len()));
-        let message = format!("pod group is unschedulable, minCount ({}) cannot be satisfied: {why}", gang.min_count);
+        let diagnosis = self
+            .with_cycle(&left[0], profile, |this, cycle| cycle.diagnose(&left[0], &this.cluster));
+        let why = diagnosis.map_or_else(
+            || "internal error".to_owned(),
+            |found| found.message(self.cluster.order().len()),
+        );
+        let message = format!(
+            "pod group is unschedulable, minCount ({}) cannot be satisfied: {why}",
+            gang.min_count
+        );
         let mut plan = self.make_room(&left, gang.missing - assumed.len(), profile);
         if !plan.is_empty() {
-            let in_place = |one: &Assumption| Preemption { node: one.node.clone(), victims: Vec::new(), violations: 0 };
+            let in_place = |one: &Assumption| Preemption {
+                node: one.node.clone(),
+                victims: Vec::new(),
+                violations: 0,
+            };
             plan.extend(assumed.iter().map(|one| (one.pod.clone(), in_place(one))));
         }
         assumed.iter().for_each(|assumption| self.forget(assumption));
@@ -52,7 +65,8 @@ impl Scheduler {
 
     /// The members that can be tried, in the queue's order; `None` when they are too few.
     fn quorum(&self, pod: &Pod, gang: &Gang, profile: &Profile) -> Option<Vec<Arc<Pod>>> {
-        let queued = Some(self.queue.members(&gang.key)).filter(|queued| queued.len() >= gang.missing)?;
+        let queued =
+            Some(self.queue.members(&gang.key)).filter(|queued| queued.len() >= gang.missing)?;
         let ready = queued.filter(|member| {
             member.scheduler_name() == pod.scheduler_name()
                 && self.cluster.pod(&member.key).is_none()
@@ -88,7 +102,12 @@ impl Scheduler {
     }
 
     /// The nodes of the topology domain that takes most members; `None` when the gang may go anywhere.
-    fn best_domain(&mut self, gang: &Gang, members: &[Arc<Pod>], profile: &Profile) -> Option<Vec<NodeIndex>> {
+    fn best_domain(
+        &mut self,
+        gang: &Gang,
+        members: &[Arc<Pod>],
+        profile: &Profile,
+    ) -> Option<Vec<NodeIndex>> {
         let domains = topology_placement::placements(&members[0], &self.cluster);
         let enough = plugins::pod_group_pods_count::enough(profile, members.len(), gang.missing);
         let (mut most, mut best) = (0, None);
@@ -106,11 +125,18 @@ impl Scheduler {
     }
 
     /// Preemptions by which so many more pods would fit; none if there are too few. The cache is left as it was.
-    fn make_room(&mut self, pods: &[Arc<Pod>], needed: usize, profile: &Profile) -> Vec<(Arc<Pod>, Preemption)> {
+    fn make_room(
+        &mut self,
+        pods: &[Arc<Pod>],
+        needed: usize,
+        profile: &Profile,
+    ) -> Vec<(Arc<Pod>, Preemption)> {
         let (mut plan, mut nodes) = (Vec::new(), Vec::new());
         for pod in pods.iter().take(needed) {
-            let found = self.with_cycle(pod, profile, |this, cycle| this.room_for(pod, profile, cycle));
-            let Some((node, preemption)) = found.flatten().and_then(|one| Some((self.cluster.find(&one.node)?, one)))
+            let found =
+                self.with_cycle(pod, profile, |this, cycle| this.room_for(pod, profile, cycle));
+            let Some((node, preemption)) =
+                found.flatten().and_then(|one| Some((self.cluster.find(&one.node)?, one)))
             else {
                 break;
             };
@@ -130,21 +156,33 @@ impl Scheduler {
 
     /// A node for a pod: one that earlier victims leave room on, or one with victims of its own.
     fn room_for(&mut self, pod: &Pod, profile: &Profile, cycle: &mut Cycle) -> Option<Preemption> {
-        let without_victims =
-            |info: &NodeInfo| Preemption { node: info.node.name.clone(), victims: Vec::new(), violations: 0 };
+        let without_victims = |info: &NodeInfo| Preemption {
+            node: info.node.name.clone(),
+            victims: Vec::new(),
+            violations: 0,
+        };
         if let Some(node) = cycle.feasible(pod, &self.cluster).first() {
             return Some(without_victims(self.cluster.node(*node)));
         }
         let diagnosis = cycle.diagnose(pod, &self.cluster);
         match self.post_filter(pod, profile, cycle, &diagnosis)? {
-            PostFilterResult::Preempt(candidates) => plugins::default_preemption::select_candidate(candidates),
+            PostFilterResult::Preempt(candidates) => {
+                plugins::default_preemption::select_candidate(candidates)
+            }
             PostFilterResult::Wait => self.cluster.nomination(pod).map(without_victims),
             PostFilterResult::Release(_) | PostFilterResult::Impossible(_) => None,
         }
     }
 
-    fn reject_gang(&mut self, gang: &Gang, members: &[Arc<Pod>], message: &str, plan: Vec<(Arc<Pod>, Preemption)>) {
-        let victims: Arc<[_]> = plan.iter().flat_map(|(_, preemption)| preemption.victims.clone()).collect();
+    fn reject_gang(
+        &mut self,
+        gang: &Gang,
+        members: &[Arc<Pod>],
+        message: &str,
+        plan: Vec<(Arc<Pod>, Preemption)>,
+    ) {
+        let victims: Arc<[_]> =
+            plan.iter().flat_map(|(_, preemption)| preemption.victims.clone()).collect();
         let mut plan: BTreeMap<_, _> =
             plan.into_iter().map(|(pod, preemption)| (pod.key.clone(), preemption)).collect();
         for member in members {
@@ -158,6 +196,9 @@ impl Scheduler {
             }
             self.handle_failure(failure, Some(PluginSet::ALL));
         }
-        self.decisions.gangs.push(GangStatus { key: gang.key.clone(), unschedulable_reason: Some(message.to_owned()) });
+        self.decisions.gangs.push(GangStatus {
+            key: gang.key.clone(),
+            unschedulable_reason: Some(message.to_owned()),
+        });
     }
 }

@@ -57,14 +57,22 @@ impl Scheduler {
             revision: snapshot.revision(),
             now_us: 0,
         };
-        for entry in Resource::ALL.iter().flat_map(|resource| snapshot.range(resource.prefix().as_bytes(), None)) {
+        for entry in Resource::ALL
+            .iter()
+            .flat_map(|resource| snapshot.range(resource.prefix().as_bytes(), None))
+        {
             scheduler.apply(entry, false);
         }
         scheduler
     }
 
     /// Tries pods while `may_go_on` says so. Timers run on the steady clock; the wall clock stamps objects.
-    pub fn schedule(&mut self, steady_us: i64, wall_us: i64, mut may_continue: impl FnMut() -> bool) -> Decisions {
+    pub fn schedule(
+        &mut self,
+        steady_us: i64,
+        wall_us: i64,
+        mut may_continue: impl FnMut() -> bool,
+    ) -> Decisions {
         self.now_us = steady_us;
         self.queue.advance(steady_us);
         let config = self.config.clone();
@@ -107,10 +115,16 @@ impl Scheduler {
         if let Err(panic) = contain(Part::Scheduler, || work(self)) {
             // The attempt of a gang has taken its members from the queue.
             let peers = pod.class.group.iter().flat_map(|group| self.queue.members(group));
-            let mut stranded: Vec<_> = peers.filter(|peer| self.cluster.pod(&peer.key).is_none()).cloned().collect();
-            stranded.retain(|peer| self.queue.entry(peer).is_some_and(|queued| queued.is_in_flight()));
-            self.panicked
-                .extend(stranded.into_iter().chain([pod.clone()]).map(|pod| (pod.key.clone(), (pod, panic.clone()))));
+            let mut stranded: Vec<_> =
+                peers.filter(|peer| self.cluster.pod(&peer.key).is_none()).cloned().collect();
+            stranded
+                .retain(|peer| self.queue.entry(peer).is_some_and(|queued| queued.is_in_flight()));
+            self.panicked.extend(
+                stranded
+                    .into_iter()
+                    .chain([pod.clone()])
+                    .map(|pod| (pod.key.clone(), (pod, panic.clone()))),
+            );
         }
         for (pod, panic) in std::mem::take(&mut self.panicked).into_values() {
             self.abort(&pod, format!("internal error: {panic}"));
@@ -153,16 +167,20 @@ impl Scheduler {
             return None;
         }
         let run = || {
-            let kept = self.cycles.remove(&pod.class.id).and_then(|cycle| cycle.caught_up(&self.cluster));
+            let kept =
+                self.cycles.remove(&pod.class.id).and_then(|cycle| cycle.caught_up(&self.cluster));
             let mut cycle = kept.unwrap_or_else(|| Cycle::new(profile, pod, &self.cluster));
             (work(self, &mut cycle), cycle)
         };
-        let outcome = pod.class.decoding_panic.clone().map_or_else(|| contain(Part::Scheduler, run), Err);
-        let (result, cycle) =
-            outcome.map_err(|panic| self.panicked.insert(pod.key.clone(), (pod.clone(), panic))).ok()?;
+        let outcome =
+            pod.class.decoding_panic.clone().map_or_else(|| contain(Part::Scheduler, run), Err);
+        let (result, cycle) = outcome
+            .map_err(|panic| self.panicked.insert(pod.key.clone(), (pod.clone(), panic)))
+            .ok()?;
         if cycle.is_reusable {
             if self.cycles.len() >= CYCLES_MAX
-                && let Some((&stalest, _)) = self.cycles.iter().min_by_key(|(_, cycle)| cycle.position())
+                && let Some((&stalest, _)) =
+                    self.cycles.iter().min_by_key(|(_, cycle)| cycle.position())
             {
                 self.cycles.remove(&stalest);
             }

@@ -10,16 +10,29 @@ use crate::{ExtenderResult, Outcome};
 #[test]
 fn errors_name_the_field() {
     let plugins = |plugins: Value| json!({"profiles": [{"plugins": plugins}]});
-    let args = |name, args: Value| json!({"profiles": [{"pluginConfig": [{"name": name, "args": args}]}]});
+    let args =
+        |name, args: Value| json!({"profiles": [{"pluginConfig": [{"name": name, "args": args}]}]});
     for (fields, expected) in [
         (json!({"kind": "Policy"}), "expected apiVersion"),
         (json!({"profile": []}), "unknown field `profile`"),
         (json!({"podMaxBackoffSeconds": 0}), "podMaxBackoffSeconds: Invalid value: 0"),
         (json!({"profiles": [{}, {}]}), "profiles.schedulerName: Duplicate value"),
-        (plugins(json!({"score": {"enabled": [{"name": "NodePorts"}]}})), "profiles[0]: plugins.score: Invalid value"),
-        (plugins(json!({"multiPoint": {"disabled": [{"name": "*"}]}})), "plugins.queueSort: Required value"),
-        (args("NodeResourcesFit", json!({"scoringStrategy": {"type": "Best"}})), "unknown variant `Best`"),
-        (args("VolumeBinding", json!({"shape": [{"score": 11}]})), "shape.score: Invalid value: 11"),
+        (
+            plugins(json!({"score": {"enabled": [{"name": "NodePorts"}]}})),
+            "profiles[0]: plugins.score: Invalid value",
+        ),
+        (
+            plugins(json!({"multiPoint": {"disabled": [{"name": "*"}]}})),
+            "plugins.queueSort: Required value",
+        ),
+        (
+            args("NodeResourcesFit", json!({"scoringStrategy": {"type": "Best"}})),
+            "unknown variant `Best`",
+        ),
+        (
+            args("VolumeBinding", json!({"shape": [{"score": 11}]})),
+            "shape.score: Invalid value: 11",
+        ),
         (json!({"extenders": [{"prioritizeVerb": "p"}]}), "extenders[0]: weight"),
         (json!({"extenders": [{"httpTimeout": "soon"}]}), "extenders[0]: httpTimeout"),
     ] {
@@ -31,10 +44,16 @@ fn errors_name_the_field() {
 #[test]
 fn each_profile_has_its_plugins() {
     let lax = json!({"schedulerName": "lax", "plugins": {"filter": {"disabled": [{"name": "NodeResourcesFit"}]}}});
-    let mut world = World::configured(&json!({"leaderElection": {"leaderElect": true}, "profiles": [{}, lax]}), 0);
+    let mut world = World::configured(
+        &json!({"leaderElection": {"leaderElect": true}, "profiles": [{}, lax]}),
+        0,
+    );
     assert_eq!(world.schedule("a", &cpu(2000, 0)), "3 Insufficient cpu");
     assert_eq!(
-        world.schedule("b", &merged(cpu(2000, 0), &json!({"schedulerName": "lax", "nodeSelector": {"zone": "b"}}))),
+        world.schedule(
+            "b",
+            &merged(cpu(2000, 0), &json!({"schedulerName": "lax", "nodeSelector": {"zone": "b"}}))
+        ),
         "n3"
     );
 }
@@ -51,7 +70,10 @@ fn the_advice_of_extenders_is_checked_against_the_cache() {
     assert!(world.decide().extender_call.is_some());
     world.bound("meanwhile", "n1", &cpu(1, 0));
     let scores = BTreeMap::from([("n1".into(), 10), ("n2".into(), 0), ("n3".into(), 5)]);
-    world.finish(Outcome::ExtendersAnswered(Ok(ExtenderResult::Nodes { scores, rejected: BTreeMap::new() })));
+    world.finish(Outcome::ExtendersAnswered(Ok(ExtenderResult::Nodes {
+        scores,
+        rejected: BTreeMap::new(),
+    })));
     let binding = world.decide().bindings.remove(0);
     assert_eq!((&*binding.node, binding.extender), ("n3", Some(0)));
 }

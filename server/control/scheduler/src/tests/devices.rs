@@ -20,7 +20,11 @@ fn slice(world: &mut World, node: &str, spec: &Value) {
 fn with_devices(devices: Value) -> World {
     let mut world = World::new();
     let selectors = json!([{"cel": {"expression": "device.driver == 'd.io'"}}]);
-    world.put(DeviceClass, "gpu", json!({"spec": {"selectors": selectors, "extendedResourceName": "d.io/gpu"}}));
+    world.put(
+        DeviceClass,
+        "gpu",
+        json!({"spec": {"selectors": selectors, "extendedResourceName": "d.io/gpu"}}),
+    );
     slice(&mut world, "n2", &json!({"devices": devices}));
     world
 }
@@ -41,7 +45,10 @@ fn allocate<const N: usize>(world: &mut World, claims: [Value; N]) -> [String; N
     }
     world.settle();
     std::array::from_fn(|i| {
-        results(world.get(ResourceClaim, &format!("ns/c{i}"))).iter().map(|one| one.device()).collect()
+        results(world.get(ResourceClaim, &format!("ns/c{i}")))
+            .iter()
+            .map(|one| one.device())
+            .collect()
     })
 }
 
@@ -64,11 +71,18 @@ fn a_selector_that_fails_on_one_node_keeps_the_pod_from_all() {
 #[test]
 fn selectors_constraints_and_alternatives() {
     let device = |name, numa| json!({"name": name, "attributes": {"numa": {"int": numa}}});
-    let constrained =
-        |count, kind: &str| merged(exactly(json!({"count": count})), &json!({"constraints": [{kind: "d.io/numa"}]}));
-    let alternative = |count| json!({"name": format!("s{count}"), "deviceClassName": "gpu", "count": count});
+    let constrained = |count, kind: &str| {
+        merged(exactly(json!({"count": count})), &json!({"constraints": [{kind: "d.io/numa"}]}))
+    };
+    let alternative =
+        |count| json!({"name": format!("s{count}"), "deviceClassName": "gpu", "count": count});
     for (claim, expected) in [
-        (exactly(json!({"selectors": [{"cel": {"expression": "device.attributes['d.io'].numa == 1"}}]})), "b"),
+        (
+            exactly(
+                json!({"selectors": [{"cel": {"expression": "device.attributes['d.io'].numa == 1"}}]}),
+            ),
+            "b",
+        ),
         (exactly(json!({"allocationMode": "All"})), "abc"),
         (exactly(json!({"count": 4})), ""),
         (constrained(2, "matchAttribute"), "bc"),
@@ -81,7 +95,10 @@ fn selectors_constraints_and_alternatives() {
     ] {
         let mut world = with_devices(json!([device("a", 0), device("b", 1), device("c", 1)]));
         assert_eq!(allocate(&mut world, [claim.clone()]), [expected], "{claim}");
-        assert_eq!(world.fate("p0"), if expected.is_empty() { "3 cannot allocate all claims" } else { "n2" });
+        assert_eq!(
+            world.fate("p0"),
+            if expected.is_empty() { "3 cannot allocate all claims" } else { "n2" }
+        );
     }
 }
 
@@ -106,18 +123,29 @@ fn taints_counters_and_capacity() {
         json!({"spec": {"deviceSelector": {"pool": "n2"}, "taint": {"key": "k", "effect": "NoSchedule"}}}),
     );
     assert_eq!(
-        allocate(&mut world, [json!({}), json!({"tolerations": [{"operator": "Exists"}]})].map(exactly)),
+        allocate(
+            &mut world,
+            [json!({}), json!({"tolerations": [{"operator": "Exists"}]})].map(exactly)
+        ),
         ["", "a"]
     );
 
     let part = |name, size| json!({"name": name, "consumesCounters": [{"counterSet": "s", "counters": {"m": {"value": size}}}]});
     let mut world = with_devices(json!([part("a", "4"), part("b", "8"), part("c", "4")]));
-    slice(&mut world, "n2", &json!({"sharedCounters": [{"name": "s", "counters": {"m": {"value": "8"}}}]}));
+    slice(
+        &mut world,
+        "n2",
+        &json!({"sharedCounters": [{"name": "s", "counters": {"m": {"value": "8"}}}]}),
+    );
     assert_eq!(allocate(&mut world, [(); 3].map(|()| exactly(json!({})))), ["a", "c", ""]);
 
-    let capacity = json!({"m": {"value": "10", "requestPolicy": {"validRange": {"min": "2", "step": "2"}}}});
-    let mut world = with_devices(json!([{"name": "a", "allowMultipleAllocations": true, "capacity": capacity}]));
-    let claims = ["5", "5", "3"].map(|amount| exactly(json!({"capacity": {"requests": {"m": amount}}})));
+    let capacity =
+        json!({"m": {"value": "10", "requestPolicy": {"validRange": {"min": "2", "step": "2"}}}});
+    let mut world = with_devices(
+        json!([{"name": "a", "allowMultipleAllocations": true, "capacity": capacity}]),
+    );
+    let claims =
+        ["5", "5", "3"].map(|amount| exactly(json!({"capacity": {"requests": {"m": amount}}})));
     assert_eq!(allocate(&mut world, claims), ["a", "", "a"]);
 }
 
@@ -145,7 +173,8 @@ fn an_extended_resource_gets_a_claim() {
     let mut spec = asks(json!({"d.io/gpu": "2"}));
     spec["initContainers"] = spec["containers"].clone();
     assert_eq!(world.schedule("p", &spec), "n2");
-    let claim = text(&world.get(Pod, "ns/p")["status"]["extendedResourceClaimStatus"], "resourceClaimName");
+    let claim =
+        text(&world.get(Pod, "ns/p")["status"]["extendedResourceClaimStatus"], "resourceClaimName");
     assert_eq!(results(world.get(ResourceClaim, &format!("ns/{claim}"))).len(), 2);
     assert_eq!(world.schedule("q", &spec), "3 cannot allocate all claims");
     world.put(Node, "n1", json!({"status": {"allocatable": {"d.io/gpu": "2"}}}));

@@ -11,13 +11,18 @@ fn check(patch: &Value, placed: &Value, spec: Value, expected: [&str; 3]) {
     let nodes = ["n1", "n2", "n3"];
     for (node, reason) in nodes.into_iter().zip(expected) {
         let mut world = World::new();
-        nodes.iter().for_each(|other| world.put(Node, other, json!({"spec": {"unschedulable": *other != node}})));
+        nodes.iter().for_each(|other| {
+            world.put(Node, other, json!({"spec": {"unschedulable": *other != node}}))
+        });
         world.put(Node, "n1", patch.as_object().cloned().unwrap_or_default().into());
         if !placed.is_null() {
             world.bound("placed", "n1", placed);
         }
-        let expected =
-            if reason.is_empty() { node.to_owned() } else { format!("1 {reason}, 2 node(s) were unschedulable") };
+        let expected = if reason.is_empty() {
+            node.to_owned()
+        } else {
+            format!("1 {reason}, 2 node(s) were unschedulable")
+        };
         assert_eq!(world.schedule("new", &spec), expected, "{spec} on {node}");
     }
 }
@@ -26,7 +31,8 @@ const NONE: &Value = &Value::Null;
 
 #[test]
 fn cordons_and_taints() {
-    let tainted = |effect| json!({"spec": {"taints": [{"key": "k", "value": "5", "effect": effect}]}});
+    let tainted =
+        |effect| json!({"spec": {"taints": [{"key": "k", "value": "5", "effect": effect}]}});
     let no = "node(s) had untolerated taint(s)";
     for (toleration, expected) in [
         (json!({"key": "k", "value": "6"}), no),
@@ -34,13 +40,21 @@ fn cordons_and_taints() {
         (json!({"key": "k", "operator": "Gt", "value": "4"}), ""),
         (json!({"key": "k", "operator": "Exists", "effect": "NoExecute"}), no),
     ] {
-        check(&tainted("NoSchedule"), NONE, json!({"tolerations": [toleration]}), [expected, "", ""]);
+        check(
+            &tainted("NoSchedule"),
+            NONE,
+            json!({"tolerations": [toleration]}),
+            [expected, "", ""],
+        );
     }
     check(&tainted("PreferNoSchedule"), NONE, json!({}), [""; 3]);
     let mut world = World::new();
     world.put(Node, "n3", json!({"spec": {"unschedulable": true}}));
     assert_eq!(
-        world.schedule("a", &json!({"nodeSelector": {"zone": "b"}, "tolerations": [{"operator": "Exists"}]})),
+        world.schedule(
+            "a",
+            &json!({"nodeSelector": {"zone": "b"}, "tolerations": [{"operator": "Exists"}]})
+        ),
         "n3"
     );
 }
@@ -51,7 +65,8 @@ fn node_affinity() {
     check(NONE, NONE, json!({"nodeSelector": {"zone": "b"}}), [no, no, ""]);
     let required = |terms: Value| json!({"affinity": {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": terms}}}});
     let zone = json!({"matchExpressions": [{"key": "zone", "operator": "In", "values": ["b"]}]});
-    let name = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]});
+    let name =
+        json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]});
     check(NONE, NONE, required(json!([zone, name])), ["", no, ""]);
     check(NONE, NONE, required(json!([{}])), [no; 3]);
     let daemon = merged(cpu(2000, 0), &required(json!([name])));
@@ -72,7 +87,12 @@ fn resources() {
         ["Insufficient cpu, 1 Insufficient memory", "", ""],
     );
     check(NONE, NONE, asks(json!({"x.io/gpu": "2"})), ["Insufficient x.io/gpu"; 3]);
-    check(&json!({"status": {"allocatable": {"pods": "1"}}}), half, json!({}), ["Too many pods", "", ""]);
+    check(
+        &json!({"status": {"allocatable": {"pods": "1"}}}),
+        half,
+        json!({}),
+        ["Too many pods", "", ""],
+    );
     let sidecar = json!({"restartPolicy": "Always", "resources": {"requests": {"cpu": "300m"}}});
     let init = json!({"resources": {"requests": {"cpu": "800m"}}});
     check(NONE, NONE, json!({"initContainers": [sidecar, init]}), ["Insufficient cpu"; 3]);
@@ -112,8 +132,7 @@ fn a_refused_resize_of_a_whole_pod_takes_no_room() {
 
 #[test]
 fn host_ports() {
-    let port =
-        |ip, protocol| json!({"containers": [{"ports": [{"hostPort": 80, "hostIP": ip, "protocol": protocol}]}]});
+    let port = |ip, protocol| json!({"containers": [{"ports": [{"hostPort": 80, "hostIP": ip, "protocol": protocol}]}]});
     let taken = ["node(s) didn't have free ports for the requested pod ports", "", ""];
     check(NONE, &port("0.0.0.0", "TCP"), port("10.0.0.1", "TCP"), taken);
     check(NONE, &port("10.0.0.2", "TCP"), port("10.0.0.1", "TCP"), [""; 3]);
@@ -122,7 +141,8 @@ fn host_ports() {
 
 #[test]
 fn declared_features() {
-    let declares = json!({"status": {"declaredFeatures": ["RestartAllContainersOnContainerExits"]}});
+    let declares =
+        json!({"status": {"declaredFeatures": ["RestartAllContainersOnContainerExits"]}});
     let no = "node(s) didn't match Pod's required features";
     check(
         &declares,
@@ -138,9 +158,15 @@ fn topology_spread() {
     check(NONE, any, spread("zone", "DoNotSchedule"), [skewed, skewed, ""]);
     check(NONE, any, spread("host", "DoNotSchedule"), [skewed, "", ""]);
     check(NONE, any, spread("zone", "ScheduleAnyway"), [""; 3]);
-    check(NONE, NONE, spread("rack", "DoNotSchedule"), [&*format!("{skewed} (missing required label)"); 3]);
+    check(
+        NONE,
+        NONE,
+        spread("rack", "DoNotSchedule"),
+        [&*format!("{skewed} (missing required label)"); 3],
+    );
     let elsewhere = "node(s) didn't match Pod's node affinity/selector";
-    let mut confined = merged(spread("zone", "DoNotSchedule"), &json!({"nodeSelector": {"zone": "a"}}));
+    let mut confined =
+        merged(spread("zone", "DoNotSchedule"), &json!({"nodeSelector": {"zone": "a"}}));
     check(NONE, any, confined.clone(), ["", "", elsewhere]);
     confined["topologySpreadConstraints"][0]["minDomains"] = 2.into();
     check(NONE, any, confined, [skewed, skewed, elsewhere]);
@@ -148,7 +174,8 @@ fn topology_spread() {
 
 #[test]
 fn pod_affinity() {
-    let (near, apart) = ("node(s) didn't match pod affinity rules", "node(s) didn't match pod anti-affinity rules");
+    let (near, apart) =
+        ("node(s) didn't match pod affinity rules", "node(s) didn't match pod anti-affinity rules");
     let unwanted = "node(s) didn't satisfy existing pods anti-affinity rules";
     let web = || term("web", "zone");
     check(NONE, &json!({}), rule("podAffinity", web()), ["", "", near]);
@@ -161,9 +188,17 @@ fn pod_affinity() {
 #[test]
 fn pod_affinity_follows_the_labels_of_namespaces() {
     let mut world = World::new();
-    world.put(Pod, "other/db", json!({"metadata": {"labels": {"app": "db"}}, "spec": {"nodeName": "n2"}}));
-    let term = merged(term("db", "host"), &json!({"namespaceSelector": {"matchLabels": {"team": "x"}}}));
-    assert_eq!(world.schedule("a", &rule("podAffinity", term)), "3 node(s) didn't match pod affinity rules");
+    world.put(
+        Pod,
+        "other/db",
+        json!({"metadata": {"labels": {"app": "db"}}, "spec": {"nodeName": "n2"}}),
+    );
+    let term =
+        merged(term("db", "host"), &json!({"namespaceSelector": {"matchLabels": {"team": "x"}}}));
+    assert_eq!(
+        world.schedule("a", &rule("podAffinity", term)),
+        "3 node(s) didn't match pod affinity rules"
+    );
     world.put(Namespace, "other", json!({"metadata": {"labels": {"team": "x"}}}));
     world.settle();
     assert_eq!(world.fate("a"), "n2");

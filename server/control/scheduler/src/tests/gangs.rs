@@ -16,9 +16,12 @@ fn group(world: &mut World, min_count: usize, more: &Value) {
 /// Makes the gang have so many pods, a node's worth each. Returns the nodes that they get.
 fn grow(world: &mut World, size: usize) -> Vec<String> {
     let names = || (0..size).map(|i| format!("m{i}"));
-    names().for_each(|name| world.pod(&name, &merged(cpu(900, 5), &json!({"schedulingGroup": {"podGroupName": "g"}}))));
+    names().for_each(|name| {
+        world.pod(&name, &merged(cpu(900, 5), &json!({"schedulingGroup": {"podGroupName": "g"}})))
+    });
     world.later();
-    let mut nodes: Vec<_> = names().map(|name| world.fate(&name)).filter(|fate| fate.starts_with('n')).collect();
+    let mut nodes: Vec<_> =
+        names().map(|name| world.fate(&name)).filter(|fate| fate.starts_with('n')).collect();
     nodes.sort();
     nodes
 }
@@ -38,7 +41,10 @@ fn a_gang_that_does_not_fit_holds_no_node() {
     group(&mut world, 4, &json!({}));
     assert!(grow(&mut world, 4).is_empty());
     assert!(world.failures["m0"].message.contains("minCount (4) cannot be satisfied"));
-    assert_eq!(world.schedule("other", &merged(cpu(900, 0), &json!({"nodeSelector": {"zone": "b"}}))), "n3");
+    assert_eq!(
+        world.schedule("other", &merged(cpu(900, 0), &json!({"nodeSelector": {"zone": "b"}}))),
+        "n3"
+    );
     world.delete(Pod, "ns/other");
     world.node("n4", "b");
     assert_eq!(grow(&mut world, 4).len(), 4);
@@ -51,7 +57,10 @@ fn a_gang_preempts_only_if_all_of_it_fits_then() {
         world.bound("low", "n1", &cpu(500, 0));
         group(&mut world, size, &json!({}));
         assert!(grow(&mut world, size).is_empty());
-        assert_eq!(world.failures.keys().flat_map(|name| world.victims(name)).collect::<Vec<_>>(), expected);
+        assert_eq!(
+            world.failures.keys().flat_map(|name| world.victims(name)).collect::<Vec<_>>(),
+            expected
+        );
         world.delete(Pod, "ns/low");
         assert_eq!(grow(&mut world, size).len(), 3 * expected.len());
     }

@@ -49,10 +49,14 @@ fn pod_fails_with_a_backoff_while_others_get_nodes() {
     for name in ["gate", "prepare"] {
         let (mut world, before) = (world(), panic_boundary::on_this_thread());
         assert!(
-            world.schedule(name, &cpu(900, 9)).starts_with("internal error: panic") && world.failures[name].is_error
+            world.schedule(name, &cpu(900, 9)).starts_with("internal error: panic")
+                && world.failures[name].is_error
         );
         assert_all_nodes_are_free(&mut world);
-        assert_eq!((panic_boundary::on_this_thread() - before, world.scheduler.depths().backoff), (1, 1));
+        assert_eq!(
+            (panic_boundary::on_this_thread() - before, world.scheduler.depths().backoff),
+            (1, 1)
+        );
         world.later();
         assert_eq!(panic_boundary::on_this_thread() - before, 2);
     }
@@ -62,9 +66,16 @@ fn pod_fails_with_a_backoff_while_others_get_nodes() {
 fn gang_gives_back_what_it_has_assumed() {
     for name in ["gate", "prepare"] {
         let mut world = world();
-        world.put(PodGroup, "ns/g", json!({"spec": {"schedulingPolicy": {"gang": {"minCount": 3}}}}));
+        world.put(
+            PodGroup,
+            "ns/g",
+            json!({"spec": {"schedulingPolicy": {"gang": {"minCount": 3}}}}),
+        );
         for (member, milli) in [("m1", 900), ("m2", 900), (name, 800)] {
-            world.pod(member, &merged(cpu(milli, 0), &json!({"schedulingGroup": {"podGroupName": "g"}})));
+            world.pod(
+                member,
+                &merged(cpu(milli, 0), &json!({"schedulingGroup": {"podGroupName": "g"}})),
+            );
         }
         world.settle();
         assert!(world.failures[name].is_error);

@@ -20,13 +20,17 @@ fn the_least_important_pod_makes_room_that_nobody_else_takes() {
     let mut world = full();
     world.bound("small", "n2", &cpu(100, 0));
     world.schedule("high", &cpu(500, 10));
-    assert_eq!((world.victims("high"), world.failures["high"].nominated.as_deref()), (vec!["p1"], Some("n2")));
+    assert_eq!(
+        (world.victims("high"), world.failures["high"].nominated.as_deref()),
+        (vec!["p1"], Some("n2"))
+    );
     world.put(Node, "n1", json!({"metadata": {"labels": {"a": "b"}}}));
     world.settle();
     assert!(world.victims("high").is_empty(), "the eviction is under way");
     world.put(Pod, "ns/p1", json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}}));
     world.settle();
-    let early = world.schedule("early", &merged(cpu(100, 0), &json!({"nodeSelector": {"host": "n2"}})));
+    let early =
+        world.schedule("early", &merged(cpu(100, 0), &json!({"nodeSelector": {"host": "n2"}})));
     assert!(early.starts_with("1 Insufficient cpu"), "{early}");
     world.delete(Pod, "ns/p1");
     assert_eq!(world.schedule("thief", &cpu(600, 0)), "3 Insufficient cpu");
@@ -38,8 +42,7 @@ fn pods_that_a_budget_protects_go_last() {
     for (allowed, expected) in [(0, "p5"), (1, "p1")] {
         let mut world = full();
         world.put(Pod, "ns/p1", json!({"metadata": {"labels": {"app": "db"}}}));
-        let budget =
-            json!({"spec": {"selector": {"matchLabels": {"app": "db"}}}, "status": {"disruptionsAllowed": allowed}});
+        let budget = json!({"spec": {"selector": {"matchLabels": {"app": "db"}}}, "status": {"disruptionsAllowed": allowed}});
         world.put(DisruptionBudget, "ns/b", budget);
         world.schedule("high", &cpu(500, 10));
         assert_eq!(world.victims("high"), [expected]);
@@ -56,12 +59,17 @@ fn anti_affinity_is_resolved_by_preemption() {
 #[test]
 fn a_pod_without_victims_says_why() {
     let never = merged(cpu(500, 10), &json!({"preemptionPolicy": "Never"}));
-    for (spec, expected) in
-        [(cpu(500, 1), "3 No preemption victims found for incoming pod."), (never, "preemptionPolicy=Never.")]
-    {
+    for (spec, expected) in [
+        (cpu(500, 1), "3 No preemption victims found for incoming pod."),
+        (never, "preemptionPolicy=Never."),
+    ] {
         let mut world = full();
         world.schedule("a", &spec);
-        assert!(world.failures["a"].message.ends_with(expected), "{:?}", world.failures["a"].message);
+        assert!(
+            world.failures["a"].message.ends_with(expected),
+            "{:?}",
+            world.failures["a"].message
+        );
     }
 }
 
@@ -86,7 +94,9 @@ fn a_stored_nomination_is_tried_first() {
 #[test]
 fn a_terminating_pod_does_not_make_its_node_more_costly() {
     let mut world = World::new();
-    for (node, millis, priority) in [("n1", 500, 9), ("n1", 500, 2), ("n2", 1000, 5), ("n3", 1000, 7)] {
+    for (node, millis, priority) in
+        [("n1", 500, 9), ("n1", 500, 2), ("n2", 1000, 5), ("n3", 1000, 7)]
+    {
         world.bound(&format!("p{priority}"), node, &cpu(millis, priority));
     }
     world.put(Pod, "ns/p9", json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}}));

@@ -12,10 +12,15 @@ use crate::Resource::{Node, Pod, ReplicaSet, Service};
 #[test]
 fn pods_go_by_priority_then_by_age() {
     let mut world = World::new();
-    [("old", 0), ("new", 0), ("urgent", 5)].into_iter().for_each(|(name, priority)| world.pod(name, &cpu(1, priority)));
+    [("old", 0), ("new", 0), ("urgent", 5)]
+        .into_iter()
+        .for_each(|(name, priority)| world.pod(name, &cpu(1, priority)));
     world.bound("named", "n1", &json!({}));
     world.pod("foreign", &json!({"schedulerName": "other"}));
-    assert_eq!(world.decide().bindings.iter().map(|one| &*one.pod.name).collect::<Vec<_>>(), ["urgent", "old", "new"]);
+    assert_eq!(
+        world.decide().bindings.iter().map(|one| &*one.pod.name).collect::<Vec<_>>(),
+        ["urgent", "old", "new"]
+    );
 }
 
 #[test]
@@ -36,7 +41,13 @@ fn a_pod_that_failed_goes_behind_those_that_wait() {
 #[test]
 fn a_gated_pod_waits_in_silence() {
     let mut world = World::new();
-    assert_eq!(world.schedule("a", &json!({"schedulingGates": [{"name": "g"}], "nodeSelector": {"zone": "b"}})), "");
+    assert_eq!(
+        world.schedule(
+            "a",
+            &json!({"schedulingGates": [{"name": "g"}], "nodeSelector": {"zone": "b"}})
+        ),
+        ""
+    );
     assert_eq!((world.scheduler.depths().gated, world.scheduler.next_wake()), (1, None));
     assert_eq!(world.schedule("a", &json!({"schedulingGates": []})), "n3");
 }
@@ -84,7 +95,8 @@ fn pods_of_a_template_share_a_class() {
 
 /// Pods and nodes come and go at random. Returns the fates of all pods after each step.
 fn churn(seed: u64, prepares_anew: bool) -> Vec<String> {
-    let mut draws = (0_u64..).map(|n| xxhash_rust::xxh3::xxh3_64_with_seed(&n.to_le_bytes(), seed) as usize);
+    let mut draws =
+        (0_u64..).map(|n| xxhash_rust::xxh3::xxh3_64_with_seed(&n.to_le_bytes(), seed) as usize);
     let mut below = |bound| draws.next().unwrap() % bound;
     let kinds = [
         json!({}),
@@ -98,7 +110,9 @@ fn churn(seed: u64, prepares_anew: bool) -> Vec<String> {
     for step in 0..150 {
         match below(20) {
             0 => world.node(&format!("n{}", below(8)), ["a", "b", "c"][below(3)]),
-            1..9 if !alive.is_empty() => world.delete(Pod, &format!("ns/{}", alive.remove(below(alive.len())))),
+            1..9 if !alive.is_empty() => {
+                world.delete(Pod, &format!("ns/{}", alive.remove(below(alive.len()))))
+            }
             _ => {
                 alive.push(format!("p{step}"));
                 world.pod(&format!("p{step}"), &merged(cpu(300, 0), &kinds[below(kinds.len())]));
@@ -109,7 +123,10 @@ fn churn(seed: u64, prepares_anew: bool) -> Vec<String> {
         world.later();
         let mut pods_by_fate = BTreeMap::<_, usize>::new();
         alive.iter().for_each(|name| *pods_by_fate.entry(world.fate(name)).or_default() += 1);
-        assert!(pods_by_fate.iter().all(|(fate, pods)| !fate.starts_with('n') || *pods <= 3), "{pods_by_fate:?}");
+        assert!(
+            pods_by_fate.iter().all(|(fate, pods)| !fate.starts_with('n') || *pods <= 3),
+            "{pods_by_fate:?}"
+        );
         fates.extend(alive.iter().map(|name| world.fate(name)));
     }
     fates

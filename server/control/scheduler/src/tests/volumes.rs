@@ -4,7 +4,9 @@ use api_json::{Value, json};
 
 use super::world::*;
 use crate::Outcome;
-use crate::Resource::{CsiDriver, CsiNode, Pod, StorageCapacity, StorageClass, Volume, VolumeClaim};
+use crate::Resource::{
+    CsiDriver, CsiNode, Pod, StorageCapacity, StorageClass, Volume, VolumeClaim,
+};
 
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 const NO_VOLUME: &str = "3 node(s) didn't find available persistent volumes to bind";
@@ -12,7 +14,11 @@ const NO_VOLUME: &str = "3 node(s) didn't find available persistent volumes to b
 /// A world with the claims `a` and `b`, of 2Gi each, which wait for their first consumers.
 fn with_claims(provisioner: &str) -> World {
     let mut world = World::new();
-    world.put(StorageClass, "c", json!({"provisioner": provisioner, "volumeBindingMode": "WaitForFirstConsumer"}));
+    world.put(
+        StorageClass,
+        "c",
+        json!({"provisioner": provisioner, "volumeBindingMode": "WaitForFirstConsumer"}),
+    );
     for key in ["ns/a", "ns/b"] {
         world.put(
             VolumeClaim,
@@ -34,7 +40,11 @@ fn volume(world: &mut World, name: &str, size: &str, node: &str) {
 /// Does the volume controller's part.
 fn bind(world: &mut World, claim: &str, volume: &str) {
     let annotations = json!({"pv.kubernetes.io/bind-completed": "yes"});
-    world.put(VolumeClaim, claim, json!({"metadata": {"annotations": annotations}, "spec": {"volumeName": volume}}));
+    world.put(
+        VolumeClaim,
+        claim,
+        json!({"metadata": {"annotations": annotations}, "spec": {"volumeName": volume}}),
+    );
     world.later();
 }
 
@@ -62,7 +72,8 @@ fn delayed_claims_get_the_smallest_volumes_each_its_own() {
         .for_each(|(name, size)| volume(&mut world, name, size, "n2"));
     world.pod("p", &mounts("a"));
     assert_eq!(world.schedule("q", &mounts("b")), "");
-    let claims = ["u", "v", "w", "x"].map(|name| world.get(Volume, name)["spec"]["claimRef"]["name"].as_str());
+    let claims = ["u", "v", "w", "x"]
+        .map(|name| world.get(Volume, name)["spec"]["claimRef"]["name"].as_str());
     assert_eq!(claims, [None, Some("b"), Some("a"), None]);
     bind(&mut world, "ns/a", "w");
     world.now_s = 600;
@@ -116,7 +127,11 @@ fn provisioning_goes_where_there_is_room_and_may_be_refused() {
 fn zones() {
     for (zones, expected) in [("b__c", "n3"), ("c", "3 node(s) had no available volume zone")] {
         let mut world = with_claims("csi");
-        world.put(Volume, "v", json!({"metadata": {"labels": {"failure-domain.beta.kubernetes.io/zone": zones}}}));
+        world.put(
+            Volume,
+            "v",
+            json!({"metadata": {"labels": {"failure-domain.beta.kubernetes.io/zone": zones}}}),
+        );
         bind(&mut world, "ns/a", "v");
         assert_eq!(world.schedule("p", &mounts("a")), expected);
     }
@@ -126,11 +141,16 @@ fn zones() {
 fn limits() {
     let mut world = with_claims("csi");
     world.put(CsiDriver, "csi", json!({"spec": {"preventPodSchedulingIfMissing": true}}));
-    world.put(CsiNode, "n1", json!({"spec": {"drivers": [{"name": "csi", "allocatable": {"count": 1}}]}}));
+    world.put(
+        CsiNode,
+        "n1",
+        json!({"spec": {"drivers": [{"name": "csi", "allocatable": {"count": 1}}]}}),
+    );
     volume(&mut world, "v", "2Gi", "n1");
     bind(&mut world, "ns/a", "v");
     assert_eq!(["p", "q"].map(|name| world.schedule(name, &mounts("a"))), ["n1", "n1"]);
-    let expected = "1 node(s) exceed max volume count, 2 csi CSI driver is not installed on the node";
+    let expected =
+        "1 node(s) exceed max volume count, 2 csi CSI driver is not installed on the node";
     assert_eq!(world.schedule("r", &mounts("b")), expected);
 }
 
@@ -141,10 +161,13 @@ fn restrictions() {
     world.put(VolumeClaim, "ns/a", json!({"spec": {"accessModes": ["ReadWriteOncePod"]}}));
     bind(&mut world, "ns/a", "v");
     world.schedule("p", &mounts("a"));
-    assert!(world.schedule("q", &merged(mounts("a"), &json!({"priority": 1}))).contains("ReadWriteOncePod"));
+    assert!(
+        world
+            .schedule("q", &merged(mounts("a"), &json!({"priority": 1})))
+            .contains("ReadWriteOncePod")
+    );
     assert_eq!(world.victims("q"), ["p"]);
-    let disk =
-        |read_only| json!({"nodeSelector": {"zone": "b"}, "volumes": [{"iscsi": {"iqn": "i", "readOnly": read_only}}]});
+    let disk = |read_only| json!({"nodeSelector": {"zone": "b"}, "volumes": [{"iscsi": {"iqn": "i", "readOnly": read_only}}]});
     assert_eq!(["r", "s"].map(|name| world.schedule(name, &disk(true))), ["n3", "n3"]);
     assert!(world.schedule("t", &disk(false)).starts_with("1 node(s) had no available disk"));
 }
@@ -162,7 +185,11 @@ fn only_readers_share_a_disk_and_none_an_ebs_volume() {
         };
         let mut world = World::new();
         assert_eq!(world.schedule("first", &mounts(true)), "n3");
-        assert_eq!(world.schedule("reader", &mounts(true)) == "n3", is_shared_by_readers, "{source}");
+        assert_eq!(
+            world.schedule("reader", &mounts(true)) == "n3",
+            is_shared_by_readers,
+            "{source}"
+        );
         assert!(world.schedule("writer", &mounts(false)).contains("no available disk"), "{source}");
     }
 }

@@ -75,8 +75,16 @@ impl World {
 
     pub fn with_config(config: Config, seed: u64) -> Self {
         let scheduler = Scheduler::new(&Default::default(), Arc::new(config), seed);
-        let mut world = Self { scheduler, now_s: 0, failures: BTreeMap::new(), objects: BTreeMap::new(), revision: 0 };
-        [("n1", "a"), ("n2", "a"), ("n3", "b")].into_iter().for_each(|(name, zone)| world.node(name, zone));
+        let mut world = Self {
+            scheduler,
+            now_s: 0,
+            failures: BTreeMap::new(),
+            objects: BTreeMap::new(),
+            revision: 0,
+        };
+        [("n1", "a"), ("n2", "a"), ("n3", "b")]
+            .into_iter()
+            .for_each(|(name, zone)| world.node(name, zone));
         world
     }
 
@@ -118,7 +126,11 @@ impl World {
     /// Puts a pod with the label `app=web` into the namespace `ns`.
     pub fn pod(&mut self, name: &str, spec: &Value) {
         let spec = merged(json!({"schedulerName": "default-scheduler"}), spec);
-        self.put(Resource::Pod, &format!("ns/{name}"), json!({"metadata": {"labels": {"app": "web"}}, "spec": spec}));
+        self.put(
+            Resource::Pod,
+            &format!("ns/{name}"),
+            json!({"metadata": {"labels": {"app": "web"}}, "spec": spec}),
+        );
     }
 
     pub fn bound(&mut self, name: &str, node: &str, spec: &Value) {
@@ -149,7 +161,11 @@ impl World {
             }
             for writes in writes {
                 self.send(&writes.requests);
-                self.finish(Outcome::Written { id: writes.id, revision: self.revision, error: None });
+                self.finish(Outcome::Written {
+                    id: writes.id,
+                    revision: self.revision,
+                    error: None,
+                });
             }
         }
     }

@@ -27,7 +27,8 @@ impl Timeline {
     pub fn covered_times(&self) -> Vec<RangeInclusive<i64>> {
         let mut spans = self.spans();
         spans.sort_by_key(|span| *span.times_us.start());
-        let mut edges: Vec<i64> = spans.iter().flat_map(|it| [*it.times_us.start(), it.times_us.end() + 1]).collect();
+        let mut edges: Vec<i64> =
+            spans.iter().flat_map(|it| [*it.times_us.start(), it.times_us.end() + 1]).collect();
         edges.sort_unstable();
         edges.dedup();
 
@@ -36,7 +37,9 @@ impl Timeline {
         let mut covered: Vec<RangeInclusive<i64>> = Vec::new();
         for pair in edges.windows(2) {
             let from_us = pair[0];
-            current.extend(std::iter::from_fn(|| waiting.next_if(|span| *span.times_us.start() <= from_us)));
+            current.extend(std::iter::from_fn(|| {
+                waiting.next_if(|span| *span.times_us.start() <= from_us)
+            }));
             current.retain(|span| span.times_us.contains(&from_us));
             if are_unambiguous(&current) {
                 let adjacent = covered.pop_if(|last| last.end() + 1 == from_us);
@@ -61,18 +64,29 @@ impl Timeline {
         for segment in &self.segments {
             let previous_us = ends_us.get(&segment.after).copied();
             ends_us.insert(segment.revision, segment.time_us);
-            let Some(range) = ranges.iter().find(|range| range.contains(&segment.revision)) else { continue };
+            let Some(range) = ranges.iter().find(|range| range.contains(&segment.revision)) else {
+                continue;
+            };
 
-            let base = bases.iter().find(|base| (segment.after..segment.revision).contains(&base.revision));
+            let base = bases
+                .iter()
+                .find(|base| (segment.after..segment.revision).contains(&base.revision));
             let (first_revision, from_us) = match (previous_us, base) {
-                (Some(previous_us), _) if range.contains(&segment.after) => (segment.after, previous_us + 1),
+                (Some(previous_us), _) if range.contains(&segment.after) => {
+                    (segment.after, previous_us + 1)
+                }
                 (_, Some(base)) => (base.revision, base.taken_us()),
                 _ => continue,
             };
             let mut untimed = self.untimed.iter().filter(|period| period.after == segment.after);
-            let is_untimed = untimed.any(|period| from_us <= period.to_us && segment.time_us > period.from_us);
+            let is_untimed =
+                untimed.any(|period| from_us <= period.to_us && segment.time_us > period.from_us);
             if !is_untimed && (0..SEGMENT_SPAN_MAX_US).contains(&(segment.time_us - from_us)) {
-                spans.push(SegmentSpan { segment, first_revision, times_us: from_us..=segment.time_us });
+                spans.push(SegmentSpan {
+                    segment,
+                    first_revision,
+                    times_us: from_us..=segment.time_us,
+                });
             }
         }
         spans

@@ -64,12 +64,14 @@ impl Label {
         let fields: Vec<&str> = fields.split('_').collect();
         let kind = match (extension, &fields[..]) {
             ("lineage", ids) => {
-                let ids: Option<Vec<u64>> = ids.iter().map(|id| u64::from_str_radix(id, 16).ok()).collect();
+                let ids: Option<Vec<u64>> =
+                    ids.iter().map(|id| u64::from_str_radix(id, 16).ok()).collect();
                 LabelKind::Lineage(Lineage::from_ids(&ids?)?)
             }
-            ("scheduled", [taken_s, revision]) => {
-                LabelKind::Scheduled { taken_s: taken_s.parse().ok()?, revision: revision.parse().ok()? }
-            }
+            ("scheduled", [taken_s, revision]) => LabelKind::Scheduled {
+                taken_s: taken_s.parse().ok()?,
+                revision: revision.parse().ok()?,
+            },
             ("untimed", [after, from_us, to_us]) => LabelKind::Untimed(UntimedPeriod {
                 after: after.parse().ok()?,
                 from_us: from_us.parse().ok()?,
@@ -103,7 +105,9 @@ impl fmt::Display for Label {
                 let ids: Vec<String> = lineage.ids().map(|id| id.to_string()).collect();
                 write!(f, "{}.lineage", ids.join("_"))
             }
-            LabelKind::Scheduled { taken_s, revision } => write!(f, "{taken_s}_{revision}.scheduled"),
+            LabelKind::Scheduled { taken_s, revision } => {
+                write!(f, "{taken_s}_{revision}.scheduled")
+            }
             LabelKind::Untimed(UntimedPeriod { after, from_us, to_us }) => {
                 write!(f, "{after}_{from_us}_{to_us}.untimed")
             }
@@ -128,13 +132,20 @@ impl Listing {
         let segments = Archive::all_segments(target).await?.into_iter().collect();
         // Last, because a master writes a label before the file that it describes.
         let labels = target.below(LABELS).objects("", "").await?;
-        Ok(Self { scheduled, bases, segments, labels: labels.iter().filter_map(|it| Label::parse(&it.name)).collect() })
+        Ok(Self {
+            scheduled,
+            bases,
+            segments,
+            labels: labels.iter().filter_map(|it| Label::parse(&it.name)).collect(),
+        })
     }
 
     /// Only the newest base backup of a timeline, and the segments from there on. This takes two requests, however much is kept.
     pub(crate) async fn read_newest_chain(archive: &Archive) -> Result<Self> {
         let bases = archive.base_target.list(Some(&archive.timeline)).await?;
-        let Some(base) = bases.into_iter().max_by_key(|base| base.revision) else { return Ok(Self::default()) };
+        let Some(base) = bases.into_iter().max_by_key(|base| base.revision) else {
+            return Ok(Self::default());
+        };
         let segments = vec![(archive.timeline.clone(), archive.segments(base.revision).await?)];
         Ok(Self { bases: vec![base], segments, ..Self::default() })
     }

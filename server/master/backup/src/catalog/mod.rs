@@ -35,7 +35,9 @@ impl Catalog {
     pub(crate) fn of(listing: Listing) -> Self {
         let mut by_name = BTreeMap::new();
         for file in listing.bases {
-            entry(&mut by_name, file.cluster()).backups.push(FullBackup { file, kind: FullBackupKind::Base });
+            entry(&mut by_name, file.cluster())
+                .backups
+                .push(FullBackup { file, kind: FullBackupKind::Base });
         }
         for (name, mut segments) in listing.segments {
             segments.sort();
@@ -49,16 +51,19 @@ impl Catalog {
                 LabelKind::Lineage(lineage) => timeline.lineage = Some(lineage),
                 LabelKind::Untimed(period) => timeline.untimed.push(period),
                 LabelKind::Scheduled { taken_s, revision } => {
-                    owners.insert((timeline.cluster.clone(), taken_s, revision), timeline.name.clone());
+                    owners.insert(
+                        (timeline.cluster.clone(), taken_s, revision),
+                        timeline.name.clone(),
+                    );
                 }
             }
         }
         let mut unlabelled = Vec::new();
         for file in listing.scheduled {
             match owners.remove(&(file.cluster(), file.taken_s, file.revision)) {
-                Some(name) => {
-                    entry(&mut by_name, name).backups.push(FullBackup { file, kind: FullBackupKind::Scheduled })
-                }
+                Some(name) => entry(&mut by_name, name)
+                    .backups
+                    .push(FullBackup { file, kind: FullBackupKind::Scheduled }),
                 None => unlabelled.push(file),
             }
         }
@@ -90,17 +95,25 @@ fn entry(by_name: &mut BTreeMap<String, Timeline>, name: String) -> &mut Timelin
 fn add_unlabelled(timelines: &mut Vec<Timeline>, oldest_first: Vec<StoredBackup>) {
     for file in oldest_first {
         let cluster = file.cluster();
-        let of_cluster = timelines.iter().enumerate().filter(|(_, timeline)| timeline.cluster == cluster);
-        let mut ends: Vec<(usize, TimedRevision)> = of_cluster.map(|(index, it)| (index, it.last())).collect();
+        let of_cluster =
+            timelines.iter().enumerate().filter(|(_, timeline)| timeline.cluster == cluster);
+        let mut ends: Vec<(usize, TimedRevision)> =
+            of_cluster.map(|(index, it)| (index, it.last())).collect();
         ends.sort_by_key(|(_, end)| end.time_us);
 
         let taken_us = file.taken_us();
-        let went_on = ends.iter().find(|(_, end)| end.time_us >= taken_us && end.revision >= file.revision);
-        let continued =
-            ends.iter().rfind(|(_, end)| end.time_us <= taken_us + ROUNDING_US && end.revision <= file.revision);
+        let went_on =
+            ends.iter().find(|(_, end)| end.time_us >= taken_us && end.revision >= file.revision);
+        let continued = ends.iter().rfind(|(_, end)| {
+            end.time_us <= taken_us + ROUNDING_US && end.revision <= file.revision
+        });
         let index = went_on.or(continued).map_or(timelines.len(), |(index, _)| *index);
         if index == timelines.len() {
-            timelines.push(Timeline { name: format!("{cluster}.{}", file.taken_s), cluster, ..Timeline::default() });
+            timelines.push(Timeline {
+                name: format!("{cluster}.{}", file.taken_s),
+                cluster,
+                ..Timeline::default()
+            });
         }
         timelines[index].backups.push(FullBackup { file, kind: FullBackupKind::Unlabelled });
     }
@@ -110,7 +123,8 @@ fn in_order(mut waiting: Vec<Timeline>) -> Vec<Timeline> {
     waiting.sort_by_cached_key(|timeline| timeline.last().revision);
     let mut ordered = Vec::new();
     while !waiting.is_empty() {
-        let next = waiting.iter().position(|it| !waiting.iter().any(|other| it.descends_from(other)));
+        let next =
+            waiting.iter().position(|it| !waiting.iter().any(|other| it.descends_from(other)));
         ordered.push(waiting.remove(next.unwrap_or(0)));
     }
     ordered

@@ -29,8 +29,11 @@ fn ancestry_counts_before_revision_and_clocks_never() {
 fn unlabelled_backups_from_before_an_empty_start_stay_apart() {
     let scheduled = backups(&[("c", 10, 800), ("c", 20, 900), ("c", 30, 5), ("c", 50, 7)]);
     for bases in [&[][..], &[("c.2", 40, 6)], &[("c.1", 15, 850), ("c.2", 40, 6)]] {
-        let catalog =
-            Catalog::of(Listing { scheduled: scheduled.clone(), bases: backups(bases), ..Listing::default() });
+        let catalog = Catalog::of(Listing {
+            scheduled: scheduled.clone(),
+            bases: backups(bases),
+            ..Listing::default()
+        });
         let groups: Vec<_> = catalog.timelines.iter().map(super::Timeline::scheduled).collect();
         assert_eq!(groups, [&scheduled[2..], &scheduled[..2]], "{bases:?}");
     }
@@ -46,9 +49,16 @@ fn unlabelled_steps_of_the_clock_leave_gaps() {
             bytes: 1,
         };
         let segments = vec![("c.1".to_owned(), (1..).zip(ends_s).map(segment).collect())];
-        let catalog = Catalog::of(Listing { bases: backups(&[("c.1", 10, 1)]), segments, ..Listing::default() });
+        let catalog = Catalog::of(Listing {
+            bases: backups(&[("c.1", 10, 1)]),
+            segments,
+            ..Listing::default()
+        });
         let times = catalog.timelines[0].covered_times();
-        times.iter().map(|range| (range.start() / 1_000_000, range.end() / 1_000_000)).collect::<Vec<_>>()
+        times
+            .iter()
+            .map(|range| (range.start() / 1_000_000, range.end() / 1_000_000))
+            .collect::<Vec<_>>()
     };
     assert_eq!(covered(&[14, 18, 22]), [(10, 22)]);
     assert_eq!(covered(&[14, 9018, 9022, 26, 30]), [(10, 14), (26, 30), (9018, 9022)]);

@@ -70,12 +70,20 @@ pub struct Timeline {
 impl Timeline {
     /// Its scheduled backups, by revision.
     pub fn scheduled(&self) -> Vec<StoredBackup> {
-        self.backups.iter().filter(|it| it.kind != FullBackupKind::Base).map(|it| it.file.clone()).collect()
+        self.backups
+            .iter()
+            .filter(|it| it.kind != FullBackupKind::Base)
+            .map(|it| it.file.clone())
+            .collect()
     }
 
     /// The base backups of its continuous backup, by revision.
     pub fn bases(&self) -> Vec<StoredBackup> {
-        self.backups.iter().filter(|it| it.kind == FullBackupKind::Base).map(|it| it.file.clone()).collect()
+        self.backups
+            .iter()
+            .filter(|it| it.kind == FullBackupKind::Base)
+            .map(|it| it.file.clone())
+            .collect()
     }
 
     /// Its earliest full backup, or without one its earliest segment.
@@ -134,12 +142,18 @@ impl Timeline {
     /// The ends of all files that a restore can reach.
     pub(crate) fn restorable_ends(&self) -> Vec<TimedRevision> {
         let ranges = self.replayable();
-        let segments = self.segments.iter().filter(|it| ranges.iter().any(|range| range.contains(&it.revision)));
+        let segments = self
+            .segments
+            .iter()
+            .filter(|it| ranges.iter().any(|range| range.contains(&it.revision)));
         segments.map(StoredSegment::end).chain(self.backups.iter().map(FullBackup::end)).collect()
     }
 
     /// The full backup and the segments that restore a revision.
-    pub(crate) fn files_for(&self, revision: Revision) -> Option<(&FullBackup, Vec<StoredSegment>)> {
+    pub(crate) fn files_for(
+        &self,
+        revision: Revision,
+    ) -> Option<(&FullBackup, Vec<StoredSegment>)> {
         let backup = self.backups.iter().rfind(|it| match it.kind {
             FullBackupKind::Unlabelled => it.file.revision == revision,
             FullBackupKind::Scheduled | FullBackupKind::Base => it.file.revision <= revision,

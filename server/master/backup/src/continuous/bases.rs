@@ -65,7 +65,11 @@ impl BaseKeeper<'_> {
     }
 
     /// Writes a base backup whenever the newest one does not lead to the uploaded changes, has other keys, or has a full chain.
-    pub(super) async fn run(&self, mut uploaded: watch::Receiver<Uploaded>, mut has_base: bool) -> Result<()> {
+    pub(super) async fn run(
+        &self,
+        mut uploaded: watch::Receiver<Uploaded>,
+        mut has_base: bool,
+    ) -> Result<()> {
         let BackupContext { plan, status, .. } = self.context;
         let mut budget = self.budget(&self.context.list(&self.archive.timeline).await?).await;
         let mut scrubbed = Scrubbed::new(None);
@@ -73,7 +77,10 @@ impl BaseKeeper<'_> {
         let mut scrub_at = Instant::now() + SCRUB_PERIOD;
         loop {
             let before = *uploaded.borrow_and_update();
-            let mut chain = self.newest_chain().await?.filter(|chain| has_base && chain.revision() >= before.revision);
+            let mut chain = self
+                .newest_chain()
+                .await?
+                .filter(|chain| has_base && chain.revision() >= before.revision);
             if Instant::now() >= scrub_at {
                 if let Some(found) = &chain
                     && !is_sound(self.scrub(found, &mut scrubbed).await)?
@@ -103,7 +110,10 @@ impl BaseKeeper<'_> {
                 return Ok(());
             }
             let is_full = |now: &Uploaded| now.bytes > before.bytes + room;
-            if tokio::time::timeout_at(scrub_at, uploaded.wait_for(is_full)).await.is_ok_and(|it| it.is_err()) {
+            if tokio::time::timeout_at(scrub_at, uploaded.wait_for(is_full))
+                .await
+                .is_ok_and(|it| it.is_err())
+            {
                 return Ok(());
             }
         }
@@ -111,7 +121,9 @@ impl BaseKeeper<'_> {
 
     async fn scrub(&self, chain: &Chain, scrubbed: &mut Scrubbed) -> Result<()> {
         let Archive { timeline, base_target, segment_target } = self.archive;
-        if scrubbed.base.as_ref() != Some(&chain.base) || scrubbed.since.elapsed() >= FULL_SCRUB_PERIOD {
+        if scrubbed.base.as_ref() != Some(&chain.base)
+            || scrubbed.since.elapsed() >= FULL_SCRUB_PERIOD
+        {
             check::check(base_target, &chain.base.name, chain.base.revision).await?;
             *scrubbed = Scrubbed::new(Some(chain.base.clone()));
         }
@@ -133,7 +145,8 @@ impl BaseKeeper<'_> {
         };
         let source = self.context.source.clone();
         let compare = move || {
-            ClusterFiles::decrypt(&encrypted, &source.keyring).is_some_and(|it| it.has_same_keys(&source.files()))
+            ClusterFiles::decrypt(&encrypted, &source.keyring)
+                .is_some_and(|it| it.has_same_keys(&source.files()))
         };
         Ok(tokio::task::spawn_blocking(compare).await?)
     }
@@ -163,7 +176,11 @@ impl BaseKeeper<'_> {
         let spare_bytes = self.context.space().await.for_file();
         if (was_refused || spare_bytes < space::backup_bytes(self.context.store.snapshot()).await?)
             && let [_, .., newest] = &self.context.list(&self.archive.timeline).await?.bases()[..]
-            && is_sound(check::check(&self.archive.base_target, &newest.name, newest.revision).await.map(drop))?
+            && is_sound(
+                check::check(&self.archive.base_target, &newest.name, newest.revision)
+                    .await
+                    .map(drop),
+            )?
         {
             self.prune(newest).await?;
         }
@@ -173,8 +190,10 @@ impl BaseKeeper<'_> {
     /// The continuous backup reaches as far back as the scheduled ones do, if the space allows.
     async fn budget(&self, timeline: &Timeline) -> Budget {
         let plan = &self.context.plan;
-        let used = budget::size(&timeline.segments) + timeline.bases().iter().map(|base| base.bytes).sum::<u64>();
-        let scheduled = plan.every.saturating_mul(u32::try_from(plan.retention.count).unwrap_or(u32::MAX));
+        let used = budget::size(&timeline.segments)
+            + timeline.bases().iter().map(|base| base.bytes).sum::<u64>();
+        let scheduled =
+            plan.every.saturating_mul(u32::try_from(plan.retention.count).unwrap_or(u32::MAX));
         Budget {
             bytes: plan.continuous_bytes.min(self.context.space().await.for_continuous(used)),
             age_s: plan.retention.age.map_or(scheduled, |age| age.min(scheduled)).as_secs(),
@@ -190,21 +209,31 @@ impl BaseKeeper<'_> {
         let mut bases = timeline.bases();
         bases.retain(|base| base.revision <= verified.revision && base.name != verified.name);
         // A wrong clock gave them a later time, so they would pass for the newest.
-        let is_misdated =
-            |base: &mut StoredBackup| base.revision == verified.revision && base.taken_s > verified.taken_s;
+        let is_misdated = |base: &mut StoredBackup| {
+            base.revision == verified.revision && base.taken_s > verified.taken_s
+        };
         let mut expired: Vec<StoredBackup> = bases.extract_if(.., is_misdated).collect();
         bases.push(verified.clone());
-        expired.extend(bases.drain(..budget.expired(&bases, &timeline.segments, plan.clock.expiry_s())));
+        expired.extend(
+            bases.drain(..budget.expired(&bases, &timeline.segments, plan.clock.expiry_s())),
+        );
 
-        let (stale, kept): (Vec<_>, Vec<_>) = timeline.segments.into_iter().partition(|it| it.is_before(&bases[0]));
+        let (stale, kept): (Vec<_>, Vec<_>) =
+            timeline.segments.into_iter().partition(|it| it.is_before(&bases[0]));
         let first_kept = kept.iter().map(|segment| segment.after).min().unwrap_or(0);
         let removing = async {
             // First, so that an interruption leaves no base backup with a gap behind it.
             for base in expired {
                 base_target.remove(&base.name).await?;
             }
-            let remove = |segment: StoredSegment| async move { segment_target.remove(&segment.name(name)).await };
-            stream::iter(stale).map(remove).buffer_unordered(PARALLEL_REQUESTS).try_collect::<()>().await?;
+            let remove = |segment: StoredSegment| async move {
+                segment_target.remove(&segment.name(name)).await
+            };
+            stream::iter(stale)
+                .map(remove)
+                .buffer_unordered(PARALLEL_REQUESTS)
+                .try_collect::<()>()
+                .await?;
             for period in timeline.untimed {
                 if period.after < first_kept {
                     Label::of_untimed(name, period).remove(&plan.target).await?;

@@ -25,19 +25,28 @@ impl Budget {
     /// The bytes of segments that a chain may still take; 0 when a new base backup is due. They may reach the size of the base
     /// backup, so that a large store is not copied again for few changes.
     pub(super) fn room_in(&self, chain: &Chain, now_s: u64) -> u64 {
-        let segments: Vec<_> = chain.segments.iter().filter(|segment| !segment.is_before(&chain.base)).collect();
+        let segments: Vec<_> =
+            chain.segments.iter().filter(|segment| !segment.is_before(&chain.base)).collect();
         let is_old = now_s.saturating_sub(chain.base.taken_s) > self.age_s / CHAINS;
-        if (is_old && chain.revision() > chain.base.revision) || segments.len() >= CHAIN_SEGMENTS_MAX {
+        if (is_old && chain.revision() > chain.base.revision)
+            || segments.len() >= CHAIN_SEGMENTS_MAX
+        {
             return 0;
         }
         (self.bytes / CHAINS).max(chain.base.bytes).saturating_sub(size(segments))
     }
 
     /// How many of the oldest base backups expire, with their segments. The newest never does, and keeps room to grow.
-    pub(super) fn expired(&self, bases: &[StoredBackup], segments: &[StoredSegment], now_s: u64) -> usize {
+    pub(super) fn expired(
+        &self,
+        bases: &[StoredBackup],
+        segments: &[StoredSegment],
+        now_s: u64,
+    ) -> usize {
         let is_expired = |index: &usize| {
             let of_bases: u64 = bases[*index..].iter().map(|base| base.bytes).sum();
-            let of_segments = size(segments.iter().filter(|segment| segment.revision > bases[*index].revision));
+            let of_segments =
+                size(segments.iter().filter(|segment| segment.revision > bases[*index].revision));
             let is_too_old = now_s.saturating_sub(bases[index + 1].taken_s) > self.age_s;
             is_too_old || of_bases + of_segments > self.bytes - self.bytes / CHAINS
         };
@@ -61,7 +70,9 @@ mod tests {
 
     #[test]
     fn old_chains_expire_by_size_or_age_but_never_the_newest() {
-        for (mib, age_s, expected) in [(12, 99, 0), (8, 99, 1), (1, 99, 2), (12, 20, 0), (12, 19, 1), (12, 0, 2)] {
+        for (mib, age_s, expected) in
+            [(12, 99, 0), (8, 99, 1), (1, 99, 2), (12, 20, 0), (12, 19, 1), (12, 0, 2)]
+        {
             let budget = Budget { bytes: mib * MIB, age_s };
             let expired = budget.expired(&[10, 20, 30].map(base), &[15, 25].map(segment), 40);
             assert_eq!(expired, expected, "{mib} MiB, {age_s} s");
@@ -72,7 +83,11 @@ mod tests {
     fn a_chain_takes_a_quarter_of_size_and_age() {
         let chain = Chain { base: base(10), segments: vec![segment(15)] };
         for (mib, age_s, expected) in [(12, 40, MIB), (8, 40, 0), (12, 36, 0)] {
-            assert_eq!(Budget { bytes: mib * MIB, age_s }.room_in(&chain, 20), expected, "{mib} MiB, {age_s} s");
+            assert_eq!(
+                Budget { bytes: mib * MIB, age_s }.room_in(&chain, 20),
+                expected,
+                "{mib} MiB, {age_s} s"
+            );
         }
     }
 }

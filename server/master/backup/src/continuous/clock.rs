@@ -71,8 +71,14 @@ impl RevisionClock {
         let mut marks = self.marks.lock();
         let now_us = self.wall.now_us();
         let stepped_us = now_us - self.wall.unstepped_us();
-        if marks.times.is_empty() || (stepped_us - marks.discontinuity.stepped_us).abs() > TOLERANCE_US {
-            tracing::debug!(revision, stepped_us, "the backup has no exact times before this revision");
+        if marks.times.is_empty()
+            || (stepped_us - marks.discontinuity.stepped_us).abs() > TOLERANCE_US
+        {
+            tracing::debug!(
+                revision,
+                stepped_us,
+                "the backup has no exact times before this revision"
+            );
             marks.discontinuity = Discontinuity { revision, time_us: now_us, stepped_us };
         }
         if marks.times.back().is_none_or(|(last, _)| *last < revision) {
@@ -86,12 +92,19 @@ impl RevisionClock {
 
     /// Records that this master has all changes. Returns the time since it last knew that.
     pub(super) fn mark_current(&self) -> Duration {
-        self.marks.lock().current_at.replace(Instant::now()).map_or(Duration::MAX, |before| before.elapsed())
+        self.marks
+            .lock()
+            .current_at
+            .replace(Instant::now())
+            .map_or(Duration::MAX, |before| before.elapsed())
     }
 
     /// Records that this master may have applied the changes up to a revision long after their time.
     pub(super) fn mark_late(&self, revision: Revision) {
-        tracing::debug!(revision, "this master may have lagged, so the backup has no exact times before this revision");
+        tracing::debug!(
+            revision,
+            "this master may have lagged, so the backup has no exact times before this revision"
+        );
         let time_us = self.mark(revision);
         let discontinuity = &mut self.marks.lock().discontinuity;
         *discontinuity = Discontinuity { revision, time_us, ..*discontinuity };
@@ -103,7 +116,8 @@ impl RevisionClock {
 
     /// Whether this master can confirm that the store was at a revision at a time. It cannot if it lagged, or has another clock.
     pub(super) fn confirms(&self, revision: Revision, time_us: i64) -> bool {
-        revision > self.discontinuity().revision && self.time_of(revision).0 <= time_us + TOLERANCE_US
+        revision > self.discontinuity().revision
+            && self.time_of(revision).0 <= time_us + TOLERANCE_US
     }
 
     /// Whether this master has seen a lower revision at a later time. Then the store was rolled back, or a clock is wrong.
@@ -116,6 +130,9 @@ impl RevisionClock {
     pub(super) fn time_of(&self, revision: Revision) -> (i64, Revision) {
         let times = &self.marks.lock().times;
         let found = times.get(times.partition_point(|(marked, _)| *marked < revision));
-        found.map_or_else(|| (self.wall.now_us(), Revision::MAX), |(marked, time_us)| (*time_us, *marked))
+        found.map_or_else(
+            || (self.wall.now_us(), Revision::MAX),
+            |(marked, time_us)| (*time_us, *marked),
+        )
     }
 }

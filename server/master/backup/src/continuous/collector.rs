@@ -75,7 +75,8 @@ impl Collector<'_> {
         let mut saved_at = Instant::now();
         let mut period = FIRST_PERIOD;
         let mut discontinuity = self.clock.discontinuity();
-        let mut is_timed = self.previous.as_ref().is_some_and(|it| self.clock.confirms(it.revision, it.time_us));
+        let mut is_timed =
+            self.previous.as_ref().is_some_and(|it| self.clock.confirms(it.revision, it.time_us));
         let mut is_last = false;
         while *self.writes.borrow() && !is_last {
             let has_led = self.store.status().borrow().leads;
@@ -85,7 +86,8 @@ impl Collector<'_> {
 
             // A master that stops must not wait for the others, which may stop too.
             let is_current = has_led || is_last || catch_up(self.store).await;
-            let has_lagged = !is_current || self.clock.mark_current() > SEGMENT_PERIOD + CATCH_UP_LIMIT;
+            let has_lagged =
+                !is_current || self.clock.mark_current() > SEGMENT_PERIOD + CATCH_UP_LIMIT;
             if has_lagged && !has_led {
                 self.clock.mark_late(self.store.snapshot().revision());
             }
@@ -93,15 +95,19 @@ impl Collector<'_> {
             let snapshot = self.store.snapshot();
             let now_us = self.clock.mark(snapshot.revision());
             let is_behind = snapshot.revision() > self.revision;
-            let complete_us = if is_behind { self.clock.time_of(self.revision + 1).0 } else { now_us };
+            let complete_us =
+                if is_behind { self.clock.time_of(self.revision + 1).0 } else { now_us };
             let before = std::mem::replace(&mut discontinuity, self.clock.discontinuity());
             is_timed &= before == discontinuity && writer.after() >= discontinuity.revision;
 
             let source = self.source.clone();
             let metadata = Metadata::of(&snapshot, spawn_blocking(move || source.files()).await?);
             let has_news = writer.record_bytes() > 0 || saved.as_ref() != Some(&metadata);
-            let mut collected =
-                Collected { segment: None, untimed: None, complete_us: is_current.then_some(complete_us) };
+            let mut collected = Collected {
+                segment: None,
+                untimed: None,
+                complete_us: is_current.then_some(complete_us),
+            };
             if has_news || is_last || !is_timed || saved_at.elapsed() >= IDLE_PERIOD {
                 let stored = StoredSegment {
                     revision: self.revision,
@@ -113,7 +119,8 @@ impl Collector<'_> {
                     collected.untimed = Some(self.period_up_to(&stored));
                 }
                 let full = std::mem::replace(&mut writer, SegmentWriter::new(self.revision));
-                collected.segment = Some(self.finish(full, stored, snapshot, &metadata, saved.as_ref()));
+                collected.segment =
+                    Some(self.finish(full, stored, snapshot, &metadata, saved.as_ref()));
                 saved = Some(metadata);
                 saved_at = Instant::now();
                 is_timed = true;
@@ -135,7 +142,11 @@ impl Collector<'_> {
 
     /// Adds changes until the deadline, until the segment is full, or until it has those from before a stop. A segment ends
     /// with a whole revision.
-    async fn read(&mut self, mut writer: SegmentWriter, deadline: Instant) -> Result<SegmentWriter> {
+    async fn read(
+        &mut self,
+        mut writer: SegmentWriter,
+        deadline: Instant,
+    ) -> Result<SegmentWriter> {
         let mut stopped_at = None;
         // The time of a revision of which only a part is read, and that revision. All parts get the same time.
         let mut partial: Option<(i64, Revision)> = None;
@@ -162,11 +173,14 @@ impl Collector<'_> {
                 }
             };
             self.revision = batch.progress;
-            let timed = partial.or_else(|| batch.partial_revision().map(|at| (self.clock.time_of(at).0, at)));
+            let timed = partial
+                .or_else(|| batch.partial_revision().map(|at| (self.clock.time_of(at).0, at)));
             partial = batch.partial_revision().and(timed);
             let clock = self.clock.clone();
             let keyring = self.source.keyring.clone();
-            writer = spawn_blocking(move || encode(writer, &batch.events, timed, &clock, &*keyring)).await?;
+            writer =
+                spawn_blocking(move || encode(writer, &batch.events, timed, &clock, &*keyring))
+                    .await?;
             if self.revision >= latest {
                 sleep(READ_PERIOD).await;
             }
@@ -188,8 +202,16 @@ impl Collector<'_> {
             time_us: stored.time_us,
             snapshot,
             has_leases: saved.is_none_or(|saved| saved.leases != metadata.leases),
-            files: if has_files { metadata.files.encrypt(&self.source.keyring) } else { Bytes::new() },
-            previous: self.previous.replace(stored.clone()).map(|it| it.name(self.timeline)).unwrap_or_default(),
+            files: if has_files {
+                metadata.files.encrypt(&self.source.keyring)
+            } else {
+                Bytes::new()
+            },
+            previous: self
+                .previous
+                .replace(stored.clone())
+                .map(|it| it.name(self.timeline))
+                .unwrap_or_default(),
         });
         (StoredSegment { bytes: file.len() as u64, ..stored }, file)
     }

@@ -63,7 +63,8 @@ impl ContinuousBackup {
                 let Err(error) = Box::pin(self.write(must_prune)).await else { break };
                 tracing::warn!("continuous backup is interrupted: {error:#}");
                 status.set_interruption(format!("{error:#}"));
-                must_prune = TargetErrorKind::of(&error) == TargetErrorKind::Refused && Instant::now() >= prune_at;
+                must_prune = TargetErrorKind::of(&error) == TargetErrorKind::Refused
+                    && Instant::now() >= prune_at;
                 if must_prune {
                     prune_at = Instant::now() + PRUNE_PERIOD;
                 }
@@ -125,8 +126,14 @@ impl ContinuousBackup {
 
     fn can_continue(&self, chain: &Chain) -> bool {
         // A cluster that was rolled back may have passed the chain's revision before it reached the target.
-        if chain.segments.last().is_some_and(|last| self.clock.contradicts(last.revision, last.time_us)) {
-            tracing::debug!("the continuous backup may have changes that this cluster lacks, so it gets a new base");
+        if chain
+            .segments
+            .last()
+            .is_some_and(|last| self.clock.contradicts(last.revision, last.time_us))
+        {
+            tracing::debug!(
+                "the continuous backup may have changes that this cluster lacks, so it gets a new base"
+            );
             return false;
         }
         self.context.store.watch(b"", chain.revision()).is_ok()
@@ -145,7 +152,8 @@ impl ContinuousBackup {
                 if let Some(period) = untimed {
                     Label::of_untimed(&archive.timeline, period).write(&plan.target).await?;
                 }
-                check::put_verified(&archive.segment_target, &stored.name(&archive.timeline), file).await?;
+                check::put_verified(&archive.segment_target, &stored.name(&archive.timeline), file)
+                    .await?;
                 progress.send_modify(|uploaded| {
                     uploaded.revision = stored.revision;
                     uploaded.bytes += budget::size([&stored]);

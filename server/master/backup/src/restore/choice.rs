@@ -34,7 +34,10 @@ impl KeyMatches {
             let mut is_opened = opens(&newest);
             // A key from before a rotation must be reported as such, and not lead to another cluster.
             if !is_opened && let Some(oldest) = timeline.backups.first() {
-                is_opened = downloader.read(&backup_path(oldest), Trust::of_backup).await?.is_some_and(|it| opens(&it));
+                is_opened = downloader
+                    .read(&backup_path(oldest), Trust::of_backup)
+                    .await?
+                    .is_some_and(|it| opens(&it));
             }
             if is_opened {
                 matches.opened.push(timeline.name.clone());
@@ -47,11 +50,18 @@ impl KeyMatches {
 
     /// Warnings about clusters of other keys that began after a timeline had ended. The user may have taken an old key.
     pub(super) fn describe_newer(&self, all: &[Timeline], restored: &Timeline) -> Vec<String> {
-        let newer = all
-            .iter()
-            .filter(|it| self.locked.contains(&it.name) && it.name != restored.name && !restored.outlasts_start_of(it));
+        let newer = all.iter().filter(|it| {
+            self.locked.contains(&it.name)
+                && it.name != restored.name
+                && !restored.outlasts_start_of(it)
+        });
         newer
-            .map(|it| format!("the newer backups of {} are skipped, because the key does not decrypt them", it.name))
+            .map(|it| {
+                format!(
+                    "the newer backups of {} are skipped, because the key does not decrypt them",
+                    it.name
+                )
+            })
             .collect()
     }
 }
@@ -63,32 +73,45 @@ pub(super) fn candidates(
     selection: &Selection<'_>,
 ) -> Result<Vec<Timeline>, RestoreError> {
     let mut chosen: Vec<Timeline> = match selection.cluster.map(name::plain) {
-        Some(name) => all.iter().filter(|it| it.name == name || it.cluster == name).cloned().collect(),
+        Some(name) => {
+            all.iter().filter(|it| it.name == name || it.cluster == name).cloned().collect()
+        }
         None => of_keyring(all, matches),
     };
     let last = chosen.last().ok_or_else(|| RestoreError::unknown_cluster(all))?;
 
     // A timeline without a lineage has no known successor. One that looks like a successor must not be passed over in silence.
     let may_succeed = |other: &&Timeline| {
-        let is_raised = other.first().revision > last.last().revision + RevisionBump::default().0 / 2;
+        let is_raised =
+            other.first().revision > last.last().revision + RevisionBump::default().0 / 2;
         is_raised && !last.outlasts_start_of(other)
     };
     if selection.cluster.is_none()
         && last.lineage.is_none()
         && let Some(later) = all.iter().find(may_succeed)
     {
-        return Err(RestoreError::OutdatedKey { opened: last.name.clone(), later: later.name.clone() });
+        return Err(RestoreError::OutdatedKey {
+            opened: last.name.clone(),
+            later: later.name.clone(),
+        });
     }
     if selection.point == RestorePoint::Latest {
         // Under one id, a timeline that is last by revision and by time has no rival. A restored one may be a mere copy.
         let is_overtaken = |it: &&Timeline| {
-            it.cluster == last.cluster && !last.descends_from(it) && it.last().time_us < last.last().time_us
+            it.cluster == last.cluster
+                && !last.descends_from(it)
+                && it.last().time_us < last.last().time_us
         };
-        check_succession(&chosen.iter().filter(|it| !is_overtaken(it)).cloned().collect::<Vec<_>>())?;
+        check_succession(
+            &chosen.iter().filter(|it| !is_overtaken(it)).cloned().collect::<Vec<_>>(),
+        )?;
         if last.backups.is_empty()
             && let Some(earlier) = chosen.iter().rfind(|it| !it.backups.is_empty())
         {
-            return Err(RestoreError::NoFullBackup { latest: last.name.clone(), earlier: earlier.name.clone() });
+            return Err(RestoreError::NoFullBackup {
+                latest: last.name.clone(),
+                earlier: earlier.name.clone(),
+            });
         }
         chosen.drain(..chosen.len() - 1);
     }
@@ -99,7 +122,8 @@ pub(super) fn candidates(
 fn of_keyring(all: &[Timeline], matches: &KeyMatches) -> Vec<Timeline> {
     let own: Vec<&Timeline> = all.iter().filter(|it| !matches.locked.contains(&it.name)).collect();
     let is_kept = |it: &&Timeline| {
-        own.is_empty() || own.iter().any(|own| own.name == it.name || own.is_related_to(it.lineage.as_ref()))
+        own.is_empty()
+            || own.iter().any(|own| own.name == it.name || own.is_related_to(it.lineage.as_ref()))
     };
     all.iter().filter(is_kept).cloned().collect()
 }
@@ -128,8 +152,16 @@ mod tests {
             revision,
             bytes: 0,
         };
-        let catalog = Catalog::of(Listing { bases: bases.iter().map(stored).collect(), ..Listing::default() });
-        let selection = Selection { point: RestorePoint::Latest, accepts_nearest: false, cluster: None, keyring: None };
+        let catalog = Catalog::of(Listing {
+            bases: bases.iter().map(stored).collect(),
+            ..Listing::default()
+        });
+        let selection = Selection {
+            point: RestorePoint::Latest,
+            accepts_nearest: false,
+            cluster: None,
+            keyring: None,
+        };
         let matches = KeyMatches { opened: Vec::new(), locked: vec![locked.to_owned()] };
         Ok(candidates(&catalog.timelines, &matches, &selection)?.remove(0).name)
     }
@@ -138,7 +170,10 @@ mod tests {
     fn an_empty_restart_is_not_restored_unasked() {
         let chosen = choose(&[("c.1", 10, 900), ("c.2", 20, 5)], "");
         assert!(matches!(chosen, Err(RestoreError::UnknownCluster(_))));
-        assert_eq!(choose(&[("c.1", 10, 900), ("c.2", 20, 5), ("c.1", 30, 901)], "").unwrap(), "c.1");
+        assert_eq!(
+            choose(&[("c.1", 10, 900), ("c.2", 20, 5), ("c.1", 30, 901)], "").unwrap(),
+            "c.1"
+        );
     }
 
     #[test]

@@ -75,7 +75,8 @@ pub(super) fn prefetch<'a, F: Future>(
             }
         }
     }
-    stream::iter(groups).flat_map(move |group| stream::iter(group).map(fetch).buffered(PARALLEL_REQUESTS))
+    stream::iter(groups)
+        .flat_map(move |group| stream::iter(group).map(fetch).buffered(PARALLEL_REQUESTS))
 }
 
 pub(super) fn backup_path(backup: &FullBackup) -> String {
@@ -95,14 +96,19 @@ mod tests {
 
     #[tokio::test]
     async fn prefetching_is_bounded_by_size() {
-        let segments =
-            [1, 1, 1, 20, 5, 5, 1].map(|mib| StoredSegment { revision: 0, time_us: 0, after: 0, bytes: mib << 20 });
+        let segments = [1, 1, 1, 20, 5, 5, 1].map(|mib| StoredSegment {
+            revision: 0,
+            time_us: 0,
+            after: 0,
+            bytes: mib << 20,
+        });
         let begun = Cell::new(0);
         let fetch = |_| {
             begun.set(begun.get() + 1);
             std::future::ready(())
         };
-        let begun_at_each: Vec<_> = prefetch(segments.iter(), fetch).map(|()| begun.get()).collect().await;
+        let begun_at_each: Vec<_> =
+            prefetch(segments.iter(), fetch).map(|()| begun.get()).collect().await;
         assert_eq!(begun_at_each, [3, 3, 3, 4, 5, 7, 7]);
     }
 }

@@ -30,14 +30,25 @@ pub(super) async fn find(
             RestorePoint::Revision(revision) => timeline.files_for(revision).map(|_| revision),
             RestorePoint::Time(time_us) => revision_at(downloader, timeline, time_us).await?,
         };
-        exact.extend(revision.map(|revision| Goal { timeline: index, revision, is_nearest: false }));
+        exact.extend(revision.map(|revision| Goal {
+            timeline: index,
+            revision,
+            is_nearest: false,
+        }));
     }
-    let Some(goal) = exact.pop() else { return nearest(timelines, selection, &downloader.failures) };
+    let Some(goal) = exact.pop() else {
+        return nearest(timelines, selection, &downloader.failures);
+    };
 
     // A second cluster that ran at that time may be the one that the user means, even if it has a gap there.
     let ran_then = |it: &Timeline| matches!(selection.point, RestorePoint::Time(us) if it.first().time_us < us && us < it.last().time_us);
-    let has_rival = timelines.iter().enumerate().any(|(index, it)| index != goal.timeline && ran_then(it));
-    if exact.is_empty() && !has_rival { Ok(goal) } else { Err(RestoreError::unknown_cluster(timelines)) }
+    let has_rival =
+        timelines.iter().enumerate().any(|(index, it)| index != goal.timeline && ran_then(it));
+    if exact.is_empty() && !has_rival {
+        Ok(goal)
+    } else {
+        Err(RestoreError::unknown_cluster(timelines))
+    }
 }
 
 async fn revision_at(
@@ -49,7 +60,9 @@ async fn revision_at(
         let stored = span.segment.clone();
         match downloader.read(&segment_path(&timeline.name, &stored), Segment::read).await? {
             Some(_) if planted!(RestoreOvershoots) => return Ok(Some(stored.revision)),
-            Some(segment) => return Ok(Some(segment.revision_at(time_us).max(span.first_revision))),
+            Some(segment) => {
+                return Ok(Some(segment.revision_at(time_us).max(span.first_revision)));
+            }
             None => timeline.segments.retain(|other| *other != stored),
         }
     }
@@ -57,7 +70,11 @@ async fn revision_at(
     Ok(timeline.scheduled().iter().find(|it| it.taken_us() == time_us).map(|it| it.revision))
 }
 
-fn nearest(timelines: &[Timeline], selection: &Selection<'_>, causes: &[String]) -> Result<Goal, RestoreError> {
+fn nearest(
+    timelines: &[Timeline],
+    selection: &Selection<'_>,
+    causes: &[String],
+) -> Result<Goal, RestoreError> {
     let distance = |end: &TimedRevision| match selection.point {
         RestorePoint::Latest => 0,
         RestorePoint::Revision(revision) => i128::from(end.revision) - i128::from(revision),
@@ -76,7 +93,8 @@ fn nearest(timelines: &[Timeline], selection: &Selection<'_>, causes: &[String])
     let (earlier, later) = ends.split_at(ends.partition_point(|(end, _)| distance(end) <= 0));
     match earlier.last() {
         Some(&(end, timeline)) if selection.accepts_nearest || planted!(RestoreHidesGap) => {
-            let begun: Vec<Timeline> = timelines.iter().filter(|it| distance(&it.first()) <= 0).cloned().collect();
+            let begun: Vec<Timeline> =
+                timelines.iter().filter(|it| distance(&it.first()) <= 0).cloned().collect();
             check_succession(&begun)?;
             Ok(Goal { timeline, revision: end.revision, is_nearest: true })
         }

@@ -70,7 +70,9 @@ pub async fn read(
     let mut sound = listed.clone();
     let (goal, mut state) = loop {
         let goal = goal::find(&mut downloader, &mut sound, selection).await?;
-        if let Some(state) = replay(&mut downloader, &mut sound[goal.timeline], goal.revision, scratch_dir).await? {
+        if let Some(state) =
+            replay(&mut downloader, &mut sound[goal.timeline], goal.revision, scratch_dir).await?
+        {
             break (goal, state);
         }
     };
@@ -87,13 +89,15 @@ pub async fn read(
     }
     if has_loss {
         state.warnings.extend(describe_gap(target, timeline, goal.revision).await);
-        state
-            .warnings
-            .push(format!("the changes after revision {} are lost; the cluster had reached {last}", goal.revision));
+        state.warnings.push(format!(
+            "the changes after revision {} are lost; the cluster had reached {last}",
+            goal.revision
+        ));
     } else if goal.is_nearest {
-        state
-            .warnings
-            .push("the backups do not cover the moment of --at; this is the nearest earlier state".to_owned());
+        state.warnings.push(
+            "the backups do not cover the moment of --at; this is the nearest earlier state"
+                .to_owned(),
+        );
     } else if let RestorePoint::Time(time_us) = selection.point {
         state.time_us = time_us;
     }
@@ -114,7 +118,10 @@ pub async fn update_trust(
     let matches = KeyMatches::read(target, &all, keyring).await?;
     let is_own = |timeline: &&Timeline| match (&timeline.lineage, &state.contents.lineage) {
         (Some(listed), Some(own)) => listed.ids().any(|id| id == own.id),
-        _ => timeline.cluster == name::plain(&state.cluster) && matches.opened.contains(&timeline.name),
+        _ => {
+            timeline.cluster == name::plain(&state.cluster)
+                && matches.opened.contains(&timeline.name)
+        }
     };
     let Some(timeline) = all.iter().find(is_own) else { return Ok(()) };
     apply_latest_trust(target, &all, &matches, timeline, state).await
@@ -127,8 +134,11 @@ async fn replay(
     revision: Revision,
     scratch_dir: &Path,
 ) -> Result<Option<RecoveredState>, RestoreError> {
-    let mismatch =
-        || RestoreError::Damaged(vec![format!("the files with revision {revision} do not match their names")]);
+    let mismatch = || {
+        RestoreError::Damaged(vec![format!(
+            "the files with revision {revision} do not match their names"
+        )])
+    };
     let (backup, segments) = timeline.files_for(revision).ok_or_else(mismatch)?;
     let backup = backup.clone();
     // A replay drops the history of objects, which a backup by itself keeps.
@@ -137,7 +147,12 @@ async fn replay(
         let reader = Reader::new(file)?.with_history(scratch_dir);
         let keys = reader.header().keys.clone();
         let files = vec![reader.files().clone()];
-        Ok(RecoveredState { contents: reader.contents()?, files, keys, ..RecoveredState::default() })
+        Ok(RecoveredState {
+            contents: reader.contents()?,
+            files,
+            keys,
+            ..RecoveredState::default()
+        })
     };
     let Some(mut state) = downloader.read(&backup_path(&backup), parse).await? else {
         timeline.backups.retain(|other| *other != backup);
@@ -155,7 +170,10 @@ async fn replay(
         };
         let mut downloads = prefetch(segments.iter(), &fetch);
         while let Some((stored, segment, path)) = downloads.next().await {
-            if downloader.note(segment.and_then(|segment| replay.apply(segment).context(path)))?.is_none() {
+            if downloader
+                .note(segment.and_then(|segment| replay.apply(segment).context(path)))?
+                .is_none()
+            {
                 timeline.segments.retain(|other| *other != stored);
                 return Ok(None);
             }
@@ -176,8 +194,13 @@ fn return_free_pages() {
 }
 
 /// Names the file that the listing lacks after a revision, if it lacks one.
-async fn describe_gap(target: &BackupTarget, timeline: &Timeline, reached: Revision) -> Option<String> {
-    let next = timeline.segments.iter().filter(|it| it.revision > reached).min_by_key(|it| it.after)?;
+async fn describe_gap(
+    target: &BackupTarget,
+    timeline: &Timeline,
+    reached: Revision,
+) -> Option<String> {
+    let next =
+        timeline.segments.iter().filter(|it| it.revision > reached).min_by_key(|it| it.after)?;
     if next.after <= reached {
         return None;
     }
@@ -197,10 +220,14 @@ async fn apply_latest_trust(
     restored: &Timeline,
     state: &mut RecoveredState,
 ) -> Result<(), RestoreError> {
-    state.highest_revision = all.iter().map(|timeline| timeline.last().revision).max().unwrap_or_default();
-    let shares_key = |it: &Timeline| matches.opened.contains(&it.name) && matches.opened.contains(&restored.name);
-    let is_relative =
-        |it: &&Timeline| it.name == restored.name || it.is_related_to(restored.lineage.as_ref()) || shares_key(it);
+    state.highest_revision =
+        all.iter().map(|timeline| timeline.last().revision).max().unwrap_or_default();
+    let shares_key = |it: &Timeline| {
+        matches.opened.contains(&it.name) && matches.opened.contains(&restored.name)
+    };
+    let is_relative = |it: &&Timeline| {
+        it.name == restored.name || it.is_related_to(restored.lineage.as_ref()) || shares_key(it)
+    };
 
     let mut latest: Option<&Timeline> = None;
     for timeline in all.iter().filter(is_relative) {
@@ -226,7 +253,8 @@ async fn apply_latest_trust(
         }
         // A backup that was saved by hand may be later than all files of its timeline.
         let is_outdated = is_restored
-            && (trust.as_of.revision, trust.as_of.time_us) < (state.contents.scalars.revision, state.trust_us);
+            && (trust.as_of.revision, trust.as_of.time_us)
+                < (state.contents.scalars.revision, state.trust_us);
         if !is_outdated && !trust.files.is_empty() {
             state.files.insert(0, trust.files);
         }

@@ -35,7 +35,9 @@ pub enum RestoreError {
     #[error("{0:#}")]
     Target(anyhow::Error),
     /// The location is empty, or the wrong one.
-    #[error("it has no scheduled or continuous backup; for a backup that was saved by hand, name its file")]
+    #[error(
+        "it has no scheduled or continuous backup; for a backup that was saved by hand, name its file"
+    )]
     NoBackup,
     /// No sound file tells the state at the restore point.
     #[error("{}", explain_gap(.before.as_ref(), .after.as_ref(), .causes))]
@@ -51,7 +53,9 @@ pub enum RestoreError {
     #[error("choose a cluster with --from-cluster; it has backups of\n  {}", .0.join("\n  "))]
     UnknownCluster(Vec<String>),
     /// The last cluster was lost before its first full backup.
-    #[error("the last cluster, {latest}, has no full backup. Give --from-cluster {earlier} for the one before it")]
+    #[error(
+        "the last cluster, {latest}, has no full backup. Give --from-cluster {earlier} for the one before it"
+    )]
     NoFullBackup {
         /// The timeline that has only changes.
         latest: String,
@@ -83,7 +87,8 @@ impl RestoreError {
     pub(super) fn unknown_cluster(timelines: &[Timeline]) -> Self {
         let describe = |timeline: &Timeline| {
             let parent = timelines.iter().rfind(|other| timeline.descends_from(other));
-            let origin = parent.map(|parent| format!(", restored from {}", parent.name)).unwrap_or_default();
+            let origin =
+                parent.map(|parent| format!(", restored from {}", parent.name)).unwrap_or_default();
             let begun = api_kinds::time::rfc3339(timeline.first().time_us);
             format!("{} (from {begun} until {}{origin})", timeline.name, timeline.last())
         };
@@ -91,14 +96,24 @@ impl RestoreError {
     }
 }
 
-fn explain_gap(before: Option<&TimedRevision>, after: Option<&TimedRevision>, causes: &[String]) -> String {
-    let mut lines =
-        vec!["the backups do not cover the moment of --at; `trireme snapshot list` shows the gaps".to_owned()];
+fn explain_gap(
+    before: Option<&TimedRevision>,
+    after: Option<&TimedRevision>,
+    causes: &[String],
+) -> String {
+    let mut lines = vec![
+        "the backups do not cover the moment of --at; `trireme snapshot list` shows the gaps"
+            .to_owned(),
+    ];
     lines.extend_from_slice(causes);
     lines.push(match before {
-        Some(before) => format!("the nearest earlier state is {before}: add --nearest to restore it"),
+        Some(before) => {
+            format!("the nearest earlier state is {before}: add --nearest to restore it")
+        }
         None => "no backup is as old as --at".to_owned(),
     });
-    lines.extend(after.map(|it| format!("the nearest later state is {it}: give --at {} to restore it", it.revision)));
+    lines.extend(after.map(|it| {
+        format!("the nearest later state is {it}: give --at {} to restore it", it.revision)
+    }));
     lines.join("\n  ")
 }

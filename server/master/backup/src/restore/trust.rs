@@ -40,7 +40,11 @@ impl Trust {
 
     fn of_segment(file: &mut dyn Read) -> Result<Self, Error> {
         let segment = Segment::read(file)?;
-        Ok(Self { revocations: revocations(segment.header())?, files: segment.files().clone(), ..Self::default() })
+        Ok(Self {
+            revocations: revocations(segment.header())?,
+            files: segment.files().clone(),
+            ..Self::default()
+        })
     }
 
     /// That of the newest full backup that can be read.
@@ -65,9 +69,16 @@ impl Trust {
         let mut trust = Self::read_newest_backup(downloader, timeline).await?;
         let backup_end = trust.as_of;
         let target = downloader.target;
-        let later = timeline.segments.iter().rev().take_while(|segment| segment.revision >= backup_end.revision);
+        let later = timeline
+            .segments
+            .iter()
+            .rev()
+            .take_while(|segment| segment.revision >= backup_end.revision);
         let fetch = async |segment: &StoredSegment| {
-            (segment.end(), download(target, &segment_path(&timeline.name, segment), Self::of_segment).await)
+            (
+                segment.end(),
+                download(target, &segment_path(&timeline.name, segment), Self::of_segment).await,
+            )
         };
 
         let mut downloads = prefetch(later, &fetch);

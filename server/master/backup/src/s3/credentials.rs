@@ -49,7 +49,10 @@ impl CredentialSource {
         let endpoint = metadata_endpoint.context(
             "s3:// needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to be set, or AWS_EC2_METADATA_SERVICE_ENDPOINT for an instance role",
         )?;
-        ensure!(endpoint.starts_with("http://"), "the metadata endpoint {endpoint:?} must begin with http://");
+        ensure!(
+            endpoint.starts_with("http://"),
+            "the metadata endpoint {endpoint:?} must begin with http://"
+        );
         Ok(Self::role(endpoint))
     }
 
@@ -78,7 +81,8 @@ impl InstanceRole {
             return Ok(keys.clone());
         }
         let fetched = timeout(REFRESH_LIMIT, self.fetch()).await.context("no answer").flatten();
-        let fetched = fetched.with_context(|| format!("reading the instance role's keys from {}", self.endpoint));
+        let fetched = fetched
+            .with_context(|| format!("reading the instance role's keys from {}", self.endpoint));
         let keys = match (fetched, cached.take()) {
             // They are usually valid for hours.
             (Err(error), Some((earlier, _))) => {
@@ -97,13 +101,17 @@ impl InstanceRole {
             .header("x-aws-ec2-metadata-token-ttl-seconds", REFRESH_PERIOD.as_secs());
         let token = read(session).await?;
         let get = |role: &str| {
-            Request::get(format!("{}/latest/meta-data/iam/security-credentials/{role}", self.endpoint))
-                .header("x-aws-ec2-metadata-token", token.as_str())
+            Request::get(format!(
+                "{}/latest/meta-data/iam/security-credentials/{role}",
+                self.endpoint
+            ))
+            .header("x-aws-ec2-metadata-token", token.as_str())
         };
         let role = read(get("")).await.context("finding the machine's role")?;
         let document = read(get(&role)).await?;
         // The parser's message could quote a key.
-        let keys: RoleKeys = api_json::from_str(&document).ok().context("the answer has no keys")?;
+        let keys: RoleKeys =
+            api_json::from_str(&document).ok().context("the answer has no keys")?;
         Ok(Credentials::new_with_token(keys.access_key_id, keys.secret_access_key, keys.token))
     }
 }
@@ -128,7 +136,11 @@ mod tests {
             for (line, header, body) in [
                 ("PUT /latest/api/token ", "ttl-seconds: 60", "session"),
                 ("GET /latest/meta-data/iam/security-credentials/ ", "token: session", "master\n"),
-                ("GET /latest/meta-data/iam/security-credentials/master ", "token: session", document),
+                (
+                    "GET /latest/meta-data/iam/security-credentials/master ",
+                    "token: session",
+                    document,
+                ),
             ] {
                 let (mut socket, _) = listener.accept().await.unwrap();
                 let mut head = String::new();
@@ -136,8 +148,10 @@ mod tests {
                     head.push(socket.read_u8().await.unwrap().into());
                 }
                 assert!(head.starts_with(line) && head.to_lowercase().contains(header), "{head}");
-                let answer =
-                    format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+                let answer = format!(
+                    "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+                    body.len()
+                );
                 socket.write_all(answer.as_bytes()).await.unwrap();
             }
         }

@@ -163,12 +163,17 @@ impl Mock {
         }
         let mut read = BytesMut::new();
         while let Some(frame) = body.frame().await {
-            read.extend_from_slice(frame.map_err(io::Error::other)?.data_ref().unwrap_or(&Bytes::new()));
+            read.extend_from_slice(
+                frame.map_err(io::Error::other)?.data_ref().unwrap_or(&Bytes::new()),
+            );
             if let Some(Fault::Crawls(pause)) = fault {
                 tokio::time::sleep(pause).await;
             }
         }
-        let done = || check(&head, call, &read).unwrap_or_else(|| self.execute(call, &head, read.clone().freeze()));
+        let done = || {
+            check(&head, call, &read)
+                .unwrap_or_else(|| self.execute(call, &head, read.clone().freeze()))
+        };
         match fault {
             Some(Fault::Busy) => Ok(refusal(503, "SlowDown")),
             Some(Fault::Refuses(status, code)) => Ok(refusal(status, code)),
@@ -191,8 +196,10 @@ impl Mock {
                 let (head, body) = done().into_parts();
                 let mut whole = body.collect().await?.to_bytes();
                 let length = whole.len();
-                let pieces = stream::iter([Ok(Frame::data(whole.split_to(length / 2))), Err(broken())]);
-                let mut answer = Response::from_parts(head, BodyExt::boxed(StreamBody::new(pieces)));
+                let pieces =
+                    stream::iter([Ok(Frame::data(whole.split_to(length / 2))), Err(broken())]);
+                let mut answer =
+                    Response::from_parts(head, BodyExt::boxed(StreamBody::new(pieces)));
                 answer.headers_mut().insert(header::CONTENT_LENGTH, length.into());
                 Ok(answer)
             }
@@ -252,7 +259,9 @@ impl Mock {
                     let number = query(head, "partNumber").unwrap().parse().unwrap();
                     parts.insert(number, body);
                     let mut answer = answer(200, "");
-                    answer.headers_mut().insert(header::ETAG, format!("\"part-{number}\"").parse().unwrap());
+                    answer
+                        .headers_mut()
+                        .insert(header::ETAG, format!("\"part-{number}\"").parse().unwrap());
                     answer
                 }
                 None => refusal(404, "NoSuchUpload"),
@@ -262,7 +271,10 @@ impl Mock {
                     let named = String::from_utf8_lossy(&body).matches("<PartNumber>").count();
                     assert_eq!(named, parts.len(), "all parts are named");
                     state.objects.insert(key, parts.into_values().flatten().collect());
-                    answer(200, "<CompleteMultipartUploadResult><ETag>x</ETag></CompleteMultipartUploadResult>")
+                    answer(
+                        200,
+                        "<CompleteMultipartUploadResult><ETag>x</ETag></CompleteMultipartUploadResult>",
+                    )
                 }
                 None => refusal(404, "NoSuchUpload"),
             },
@@ -273,7 +285,9 @@ impl Mock {
 /// What a store with object lock refuses.
 fn check(head: &http::request::Parts, call: Call, body: &[u8]) -> Option<Answer> {
     let signed = query(head, "X-Amz-SignedHeaders").unwrap_or_default();
-    if query(head, "X-Amz-Signature").is_none_or(|signature| signature.len() != 64) || !signed.contains("host") {
+    if query(head, "X-Amz-Signature").is_none_or(|signature| signature.len() != 64)
+        || !signed.contains("host")
+    {
         return Some(refusal(403, "AccessDenied"));
     }
     if head.method == Method::POST && !head.headers.contains_key(header::CONTENT_LENGTH) {
@@ -282,7 +296,8 @@ fn check(head: &http::request::Parts, call: Call, body: &[u8]) -> Option<Answer>
     if !matches!(call, Call::Put | Call::Part) {
         return None;
     }
-    let Some(said) = head.headers.get("content-md5").filter(|_| signed.contains("content-md5")) else {
+    let Some(said) = head.headers.get("content-md5").filter(|_| signed.contains("content-md5"))
+    else {
         return Some(refusal(400, "InvalidRequest"));
     };
     let is_right = STANDARD.encode(Md5::digest(body)).as_bytes() == said.as_bytes();
@@ -292,7 +307,8 @@ fn check(head: &http::request::Parts, call: Call, body: &[u8]) -> Option<Answer>
 /// The whole, or the range that is asked for.
 fn part_of(head: &http::request::Parts, object: &Bytes) -> Answer {
     let range = head.headers.get(header::RANGE).and_then(|range| range.to_str().ok());
-    let from = range.and_then(|range| range.strip_prefix("bytes=")?.strip_suffix('-')?.parse::<usize>().ok());
+    let from = range
+        .and_then(|range| range.strip_prefix("bytes=")?.strip_suffix('-')?.parse::<usize>().ok());
     let mut answer = match from {
         Some(from) => answer(206, object.slice(from..)),
         None => answer(200, object.clone()),

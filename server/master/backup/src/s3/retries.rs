@@ -21,13 +21,19 @@ pub(super) struct RetryPolicy {
 
 impl RetryPolicy {
     /// For transfers of backups: longer than a store is usually away, and shorter than from one backup to the next.
-    pub(super) const TRANSFER: Self =
-        Self { pause: Duration::from_secs(1), pause_max: Duration::from_secs(60), limit: Duration::from_secs(600) };
+    pub(super) const TRANSFER: Self = Self {
+        pause: Duration::from_secs(1),
+        pause_max: Duration::from_secs(60),
+        limit: Duration::from_secs(600),
+    };
     /// For listings: longer than a store throttles or restarts, and short enough that a master soon reports an outage.
     pub(super) const LISTING: Self = Self { limit: Duration::from_secs(20), ..Self::QUESTION };
     /// For small requests, for which a person may wait at a terminal.
-    pub(super) const QUESTION: Self =
-        Self { pause: Duration::from_millis(500), pause_max: Duration::from_secs(4), limit: Duration::from_secs(5) };
+    pub(super) const QUESTION: Self = Self {
+        pause: Duration::from_millis(500),
+        pause_max: Duration::from_secs(4),
+        limit: Duration::from_secs(5),
+    };
 }
 
 /// A request that failed.
@@ -84,8 +90,12 @@ fn is_transient(status: StatusCode, code: &str) -> bool {
         "ServiceUnavailable",
         "SlowDown",
     ];
-    let lasts = [StatusCode::NOT_IMPLEMENTED, StatusCode::HTTP_VERSION_NOT_SUPPORTED, StatusCode::INSUFFICIENT_STORAGE]
-        .contains(&status);
+    let lasts = [
+        StatusCode::NOT_IMPLEMENTED,
+        StatusCode::HTTP_VERSION_NOT_SUPPORTED,
+        StatusCode::INSUFFICIENT_STORAGE,
+    ]
+    .contains(&status);
     status.is_server_error() && !lasts
         || status == StatusCode::TOO_MANY_REQUESTS
         || status == StatusCode::REQUEST_TIMEOUT
@@ -117,7 +127,8 @@ impl Retries {
     pub(super) async fn wait_to_retry(&mut self, error: RequestError) -> Result<(), TargetError> {
         let RequestError { error, kind, .. } = error;
         if kind != TargetErrorKind::Unavailable
-            || self.since.get_or_insert_with(Instant::now).elapsed() + self.pause >= self.patience.limit
+            || self.since.get_or_insert_with(Instant::now).elapsed() + self.pause
+                >= self.patience.limit
         {
             return Err(TargetError { kind, cause: error });
         }
@@ -213,6 +224,8 @@ mod tests {
         assert_eq!(at, [1, 3, 7, 11, 15, 19]);
         retries.progress();
         assert!(retries.wait_to_retry(busy()).await.is_ok(), "it counts anew");
-        assert!(retries.wait_to_retry(RequestError::answered(StatusCode::FORBIDDEN, "")).await.is_err());
+        assert!(
+            retries.wait_to_retry(RequestError::answered(StatusCode::FORBIDDEN, "")).await.is_err()
+        );
     }
 }

@@ -11,7 +11,8 @@ const PART: usize = 64 << 10;
 fn bucket(mock: &Mock, part_bytes: usize) -> Bucket {
     trireme_pki::tls::install_provider();
     let endpoint: Url = format!("http://{}", mock.address).parse().unwrap();
-    let bucket = rusty_s3::Bucket::new(endpoint, UrlStyle::Path, "b".to_owned(), "r".to_owned()).unwrap();
+    let bucket =
+        rusty_s3::Bucket::new(endpoint, UrlStyle::Path, "b".to_owned(), "r".to_owned()).unwrap();
     let patience = RetryPolicy {
         pause: Duration::from_millis(5),
         pause_max: Duration::from_millis(20),
@@ -75,10 +76,19 @@ async fn a_backup_outlives_every_fault_that_passes() {
         mock.reset_counts();
         mock.fail(call, fault);
         let (written, chunks) = chunks(length);
-        bucket.put("x", chunks).await.unwrap_or_else(|error| panic!("{call:?}, {fault:?}: {error:#}"));
-        let read = read(&bucket, "x").await.unwrap_or_else(|error| panic!("{call:?}, {fault:?}: {error:#}"));
+        bucket
+            .put("x", chunks)
+            .await
+            .unwrap_or_else(|error| panic!("{call:?}, {fault:?}: {error:#}"));
+        let read = read(&bucket, "x")
+            .await
+            .unwrap_or_else(|error| panic!("{call:?}, {fault:?}: {error:#}"));
         assert!(read == written, "{call:?}, {fault:?}: {} bytes of {length} differ", read.len());
-        assert_eq!((mock.request_count(call), mock.open_uploads()), (asked, 0), "{call:?}, {fault:?}");
+        assert_eq!(
+            (mock.request_count(call), mock.open_uploads()),
+            (asked, 0),
+            "{call:?}, {fault:?}"
+        );
     };
     for fault in [Fault::Busy, Fault::Broken, Fault::AnswerLost, Fault::Silent] {
         check(Call::Put, fault, small, 2).await;
@@ -92,7 +102,10 @@ async fn a_backup_outlives_every_fault_that_passes() {
     check(Call::Get, Fault::CutOff, large, 2).await;
     mock.fail(Call::List, Fault::Busy);
     let found = bucket.list("", "").await.unwrap();
-    assert_eq!(found.iter().map(|found| (found.name.as_str(), found.bytes)).collect::<Vec<_>>(), [("x", large as u64)]);
+    assert_eq!(
+        found.iter().map(|found| (found.name.as_str(), found.bytes)).collect::<Vec<_>>(),
+        [("x", large as u64)]
+    );
     mock.fail(Call::Delete, Fault::Busy);
     mock.fail(Call::Delete, Fault::AnswerLost);
     bucket.remove("x").await.unwrap();

@@ -35,13 +35,22 @@ pub(super) struct Claims {
 
 impl Claims {
     pub(super) fn new(location: &Folder, cluster: &str) -> Self {
-        Self { directory: location.below(CLAIMS), cluster: name::plain(cluster), others: BTreeMap::new() }
+        Self {
+            directory: location.below(CLAIMS),
+            cluster: name::plain(cluster),
+            others: BTreeMap::new(),
+        }
     }
 
     /// One round: reads the other members' claims, and renews this master's if it could write backups.
-    pub(super) async fn exchange(&mut self, status: &StoreStatus, is_candidate: bool) -> Result<()> {
+    pub(super) async fn exchange(
+        &mut self,
+        status: &StoreStatus,
+        is_candidate: bool,
+    ) -> Result<()> {
         let name = |id: u64| format!("{}-{id}", self.cluster);
-        let contents = self.directory.read_all(status.members.iter().map(|it| name(it.id)).collect()).await?;
+        let contents =
+            self.directory.read_all(status.members.iter().map(|it| name(it.id)).collect()).await?;
         let ids = status.members.iter().map(|member| member.id);
         let mut found: BTreeMap<u64, Option<Vec<u8>>> = ids.zip(contents).collect();
         let has_own = found.remove(&status.id).flatten().is_some();
@@ -72,7 +81,8 @@ impl Claims {
 
     /// The ids of the other masters that could write backups to this directory.
     pub(super) fn live(&self) -> impl Iterator<Item = u64> {
-        let is_live = |seen: &SeenClaim| (seen.changes & RECENT_ROUNDS).count_ones() >= LIVE_CHANGES;
+        let is_live =
+            |seen: &SeenClaim| (seen.changes & RECENT_ROUNDS).count_ones() >= LIVE_CHANGES;
         self.others.iter().filter(move |(_, seen)| is_live(seen)).map(|(id, _)| *id)
     }
 }

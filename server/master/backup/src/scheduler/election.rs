@@ -23,7 +23,8 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 const UNANSWERED_MAX: u32 = 3;
 
 /// Asks another member for its report; `None` if it makes no backups.
-pub type ReportFetcher = Box<dyn Fn(Member) -> BoxFuture<'static, Result<Option<BackupReport>>> + Send + Sync>;
+pub type ReportFetcher =
+    Box<dyn Fn(Member) -> BoxFuture<'static, Result<Option<BackupReport>>> + Send + Sync>;
 
 /// Whether the leader's claim would show in a directory that it writes to.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,7 +47,8 @@ pub(super) async fn run(context: Arc<BackupContext>, fetch_report: ReportFetcher
     loop {
         let status = store.borrow_and_update().clone();
         let has_changed = |now: &StoreStatus| {
-            (now.term, now.leader, now.leads, now.ready) != (status.term, status.leader, status.leads, status.ready)
+            (now.term, now.leader, now.leads, now.ready)
+                != (status.term, status.leader, status.leads, status.ready)
                 || now.members != status.members
         };
         tokio::select! {
@@ -66,15 +68,19 @@ async fn elect(
 ) -> ! {
     let member = |id: u64| status.members.iter().find(|member| member.id == id);
     let set_writer = |id: Option<u64>| {
-        context.status.set_writer(id.and_then(member).map(|it| it.name.clone()).unwrap_or_default());
+        context
+            .status
+            .set_writer(id.and_then(member).map(|it| it.name.clone()).unwrap_or_default());
         let writes = id == Some(status.id);
         if context.writes.send_if_modified(|wrote| std::mem::replace(wrote, writes) != writes) {
             tracing::debug!(writer = id, "the backup location has another writer");
         }
     };
     // A read replica lacks the CA's key, so its backups would not restore the cluster.
-    let is_master = member(status.id).is_some_and(|it| matches!(it.kind, MemberKind::Master | MemberKind::Standby));
-    let followed = status.leader.filter(|id| *id != status.id && status.ready && is_master).and_then(member);
+    let is_master = member(status.id)
+        .is_some_and(|it| matches!(it.kind, MemberKind::Master | MemberKind::Standby));
+    let followed =
+        status.leader.filter(|id| *id != status.id && status.ready && is_master).and_then(member);
     if status.leads {
         set_writer(Some(status.id));
     } else if followed.is_none() || claims.is_none() {
@@ -113,7 +119,9 @@ async fn elect(
                 _ => set_writer(writer),
             }
         }
-        let failure = exchanged.err().map(|error| format!("this master cannot use the backup location: {error:#}"));
+        let failure = exchanged
+            .err()
+            .map(|error| format!("this master cannot use the backup location: {error:#}"));
         context.status.set_result(BackupOperation::Election, failure);
         tokio::time::sleep(ROUND).await;
     }

@@ -20,8 +20,13 @@ const LIMIT: Duration = Duration::from_secs(30);
 pub(super) async fn run(context: Arc<BackupContext>) {
     let mut was_failing = false;
     loop {
-        let result = tokio::time::timeout(LIMIT, probe(&context)).await.context("it does not answer").flatten();
-        let failure = result.err().map(|error| format!("this master cannot use the backup location: {error:#}"));
+        let result = tokio::time::timeout(LIMIT, probe(&context))
+            .await
+            .context("it does not answer")
+            .flatten();
+        let failure = result
+            .err()
+            .map(|error| format!("this master cannot use the backup location: {error:#}"));
         if !was_failing && let Some(failure) = &failure {
             tracing::error!("{failure}");
         }

@@ -61,7 +61,10 @@ pub(super) async fn run(context: Arc<BackupContext>) {
                     pause_after(failures, every)
                 }
             };
-            if tokio::time::timeout(pause, writes.wait_for(|writes| !writes)).await.is_ok_and(|it| it.is_err()) {
+            if tokio::time::timeout(pause, writes.wait_for(|writes| !writes))
+                .await
+                .is_ok_and(|it| it.is_err())
+            {
                 return;
             }
         }
@@ -95,7 +98,10 @@ async fn make(context: &BackupContext, has_failed: bool) -> Result<()> {
     let begin = move || Ok(source.backup(snapshot, taken_s, &passphrase)?.with_history(history));
     label.write(&plan.target).await?;
     let written = full::write(&plan.target, &name, begin).await;
-    if written.as_ref().is_err_and(|error| TargetErrorKind::of(error) != TargetErrorKind::Unavailable) {
+    if written
+        .as_ref()
+        .is_err_and(|error| TargetErrorKind::of(error) != TargetErrorKind::Unavailable)
+    {
         // If this fails too, a label without its backup does no harm.
         let _ = label.remove(&plan.target).await;
     }
@@ -172,7 +178,11 @@ mod tests {
     #[test]
     fn pauses_after_failures_grow() {
         let check = |failures: u32, every_s: u64, expected: u64| {
-            assert_eq!(pause_after(failures, Duration::from_secs(every_s)).as_secs(), expected, "{failures}");
+            assert_eq!(
+                pause_after(failures, Duration::from_secs(every_s)).as_secs(),
+                expected,
+                "{failures}"
+            );
         };
         check(1, 3600, 5);
         check(2, 3600, 10);

@@ -88,12 +88,22 @@ async fn restore_with(
     match point {
         RestorePoint::Revision(asked) => assert_eq!(revision, asked),
         RestorePoint::Time(time_us) => {
-            let is_backup = timelines.iter().flat_map(|it| it.scheduled()).any(|it| it.taken_us() == time_us);
-            assert!(is_backup || model.had(revision, time_us), "{point:?} gives another moment: revision {revision}");
+            let is_backup =
+                timelines.iter().flat_map(|it| it.scheduled()).any(|it| it.taken_us() == time_us);
+            assert!(
+                is_backup || model.had(revision, time_us),
+                "{point:?} gives another moment: revision {revision}"
+            );
         }
         RestorePoint::Latest => {
-            assert_eq!(state.cluster, newest.cluster, "the latest state is that of another cluster");
-            assert!(revision == newest.last().revision || !state.warnings.is_empty(), "a loss is not named");
+            assert_eq!(
+                state.cluster, newest.cluster,
+                "the latest state is that of another cluster"
+            );
+            assert!(
+                revision == newest.last().revision || !state.warnings.is_empty(),
+                "a loss is not named"
+            );
         }
     }
 
@@ -104,7 +114,10 @@ async fn restore_with(
         }
         let known = &world.model[&newest.cluster].states[&newest.last().revision];
         let is_in_doubt = world.may_be_ambiguous && !state.warnings.is_empty();
-        assert!(found.ca != DRILL_CA && (found.ca >= known.ca || is_in_doubt), "{point:?} gives another CA");
+        assert!(
+            found.ca != DRILL_CA && (found.ca >= known.ca || is_in_doubt),
+            "{point:?} gives another CA"
+        );
     }
     Some(state)
 }
@@ -114,7 +127,10 @@ async fn is_backed_up(world: &World, index: usize) -> bool {
     let Some(report) = world.writers_report(index) else { return false };
     let copy = world.gather(index..index + 1);
     let timelines = Catalog::read(&target(copy.path().into())).await.unwrap().timelines;
-    let reached = timelines.iter().find(|it| it.cluster == world.cluster.name).and_then(|it| it.latest_restorable());
+    let reached = timelines
+        .iter()
+        .find(|it| it.cluster == world.cluster.name)
+        .and_then(|it| it.latest_restorable());
     report.failing.is_empty()
         && !report.is_starting
         && report.restorable_s + 5 >= world.now_s()
@@ -159,13 +175,18 @@ pub async fn try_restores(world: &mut World, tally: &mut Tally) {
     }
 
     let timelines = Catalog::read(&target(copy.path().into())).await.unwrap().timelines;
-    let covered = timelines.iter().flat_map(|it| it.covered_times().into_iter().map(|times| (it.name.as_str(), times)));
+    let covered = timelines
+        .iter()
+        .flat_map(|it| it.covered_times().into_iter().map(|times| (it.name.as_str(), times)));
     for (timeline, times) in covered.choose_multiple(&mut world.random, 2) {
         for time_us in [*times.start(), *times.end(), world.random.random_range(times)] {
             let cluster = world.may_be_ambiguous.then_some(timeline);
             let state = restore(world, &copy, RestorePoint::Time(time_us), cluster, tally).await;
             let refusal = &tally.last_refusal;
-            assert!(state.is_some() || world.has_damage, "{time_us} is shown as covered, and refused: {refusal}");
+            assert!(
+                state.is_some() || world.has_damage,
+                "{time_us} is shown as covered, and refused: {refusal}"
+            );
             tally.covered += 1;
         }
     }
@@ -188,8 +209,14 @@ pub async fn stop_and_restore(world: &mut World, tally: &mut Tally) {
     }
     for index in 0..world.directories {
         let copy = world.gather(index..index + 1);
-        let state =
-            restore(world, &copy, RestorePoint::Latest, Some(&world.cluster.name), tally).await.expect("a restore");
-        assert_eq!(state.contents.scalars.revision, world.cluster.revision(), "{:?}", state.warnings);
+        let state = restore(world, &copy, RestorePoint::Latest, Some(&world.cluster.name), tally)
+            .await
+            .expect("a restore");
+        assert_eq!(
+            state.contents.scalars.revision,
+            world.cluster.revision(),
+            "{:?}",
+            state.warnings
+        );
     }
 }

@@ -69,7 +69,8 @@ impl Event {
                 world.pass(1..5000).await;
             }
             Self::Disconnect => {
-                let store = world.cluster.masters[&((world.cluster.leader + 1) % MASTERS)].store.clone();
+                let store =
+                    world.cluster.masters[&((world.cluster.leader + 1) % MASTERS)].store.clone();
                 store.status.send_modify(|status| status.ready = false);
                 world.work(3, 3000).await;
                 store.status.send_modify(|status| status.ready = true);
@@ -82,13 +83,20 @@ impl Event {
             Self::RotateCa => world.set_ca(revision),
             Self::Revoke => {
                 world.cluster.state.revoked.insert(revision.to_string());
-                world.cluster.apply(Revocation::new(RevocationKind::User, revision.to_string(), 1).command()).await;
+                world
+                    .cluster
+                    .apply(Revocation::new(RevocationKind::User, revision.to_string(), 1).command())
+                    .await;
             }
             Self::Compact => world.cluster.apply(Command::Compact { revision }).await,
             Self::ClockStep => {
                 // Half of them correct the clock. Steps below a second are not recorded.
-                let wrong_s = [-3600, -20, -3, 3, 20, 30 * 86_400].choose(&mut world.random).unwrap();
-                world.stepped_us.store(if world.random.random() { wrong_s * 1_000_000 } else { 0 }, Ordering::SeqCst);
+                let wrong_s =
+                    [-3600, -20, -3, 3, 20, 30 * 86_400].choose(&mut world.random).unwrap();
+                world.stepped_us.store(
+                    if world.random.random() { wrong_s * 1_000_000 } else { 0 },
+                    Ordering::SeqCst,
+                );
                 world.may_be_ambiguous = true;
                 world.pass(1..6000).await;
             }
@@ -124,7 +132,9 @@ pub fn copy_directory(world: &World, from: usize, to: usize) {
         let path = to.join(file.strip_prefix(&from).unwrap());
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         // An error: a master has just renamed or pruned it.
-        if file.extension().is_none_or(|it| it != "partial") && fs::copy(file, world.path("copied")).is_ok() {
+        if file.extension().is_none_or(|it| it != "partial")
+            && fs::copy(file, world.path("copied")).is_ok()
+        {
             fs::rename(world.path("copied"), path).unwrap();
         }
     }
@@ -150,7 +160,8 @@ async fn drill(world: &mut World, tally: &mut Tally) {
     // Only the source's backups tell that it ran beside the drill.
     checks::await_backup(world).await;
     let copy = world.gather(0..MASTERS);
-    let Some(state) = checks::restore(world, &copy, RestorePoint::Latest, Some(&world.cluster.name), tally).await
+    let Some(state) =
+        checks::restore(world, &copy, RestorePoint::Latest, Some(&world.cluster.name), tally).await
     else {
         return;
     };
@@ -161,7 +172,8 @@ async fn drill(world: &mut World, tally: &mut Tally) {
     let drill = std::mem::replace(&mut world.cluster, source);
     let model = world.model.get_mut(&drill.name).unwrap();
     model.is_drill = true;
-    let meanwhile: Vec<_> = model.periods.iter().map(|(times, _)| (times.clone(), world.cluster.revision())).collect();
+    let meanwhile: Vec<_> =
+        model.periods.iter().map(|(times, _)| (times.clone(), world.cluster.revision())).collect();
     world.model.get_mut(&world.cluster.name).unwrap().periods.extend(meanwhile);
     drop(drill);
     world.may_be_ambiguous = true;
@@ -175,7 +187,9 @@ async fn restore(world: &mut World, tally: &mut Tally) {
     let copy = world.gather(0..MASTERS);
     let point = if world.random.random() { RestorePoint::Latest } else { checks::any_point(world) };
     match checks::restore(world, &copy, point, None, tally).await {
-        Some(state) if !world.model[&state.cluster].is_drill => drop(world.start_restored(state).await),
+        Some(state) if !world.model[&state.cluster].is_drill => {
+            drop(world.start_restored(state).await)
+        }
         _ => (0..MASTERS).for_each(|index| world.start(index)),
     }
 }

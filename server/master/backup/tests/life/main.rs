@@ -56,9 +56,15 @@ fn a_restore_equals_the_model_or_refuses() {
     let mut tally = Tally::default();
     let mut failed = Vec::new();
     for seed in first..first + seeds {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .build()
+            .unwrap();
         let mut log = Vec::new();
-        let life = std::panic::AssertUnwindSafe(|| runtime.block_on(Box::pin(live(seed, &mut tally, &mut log))));
+        let life = std::panic::AssertUnwindSafe(|| {
+            runtime.block_on(Box::pin(live(seed, &mut tally, &mut log)))
+        });
         if std::panic::catch_unwind(life).is_err() {
             eprintln!("seed {seed}: {log:?}");
             failed.push(seed);
@@ -89,7 +95,9 @@ async fn check_chain_is_replaced(damage: fn(&std::path::Path)) {
     for scheduled in files(copy.path()).iter().filter(|path| path.parent() == Some(copy.path())) {
         std::fs::remove_file(scheduled).unwrap();
     }
-    let state = checks::restore(&world, &copy, RestorePoint::Latest, None, &mut Tally::default()).await.unwrap();
+    let state = checks::restore(&world, &copy, RestorePoint::Latest, None, &mut Tally::default())
+        .await
+        .unwrap();
     assert_eq!(state.contents.scalars.revision, world.cluster.revision());
 }
 
@@ -112,9 +120,12 @@ async fn without_room_the_newest_sound_backup_stays() {
     world.cluster.masters.clear();
     world.pass(10..11).await;
     let location = world.path("disk/0");
-    let at_top = || Vec::from_iter(files(&location).into_iter().filter(|path| path.parent() == Some(&location)));
+    let at_top = || {
+        Vec::from_iter(files(&location).into_iter().filter(|path| path.parent() == Some(&location)))
+    };
     // The first is of an earlier cluster with the same id.
-    let others = ["c00-20200101T000000Z-900.backup", "other-20200101T000000Z-1.backup", "today.backup"];
+    let others =
+        ["c00-20200101T000000Z-900.backup", "other-20200101T000000Z-1.backup", "today.backup"];
     let mut expected = at_top().split_off(at_top().len() - 2);
     assert!(at_top().len() > expected.len());
     std::fs::write(&expected[1], "damaged").unwrap();
@@ -139,14 +150,20 @@ async fn a_location_that_refuses_files_loses_expired_backups() {
     world.cluster.masters.clear();
     world.pass(10..11).await;
     let location = world.path("disk/0");
-    let at_top = || Vec::from_iter(files(&location).into_iter().filter(|path| path.parent() == Some(&location)));
+    let at_top = || {
+        Vec::from_iter(files(&location).into_iter().filter(|path| path.parent() == Some(&location)))
+    };
     let before = at_top();
     assert!(before.len() > 2);
 
     // Like a full bucket, it reports space and refuses the next backups: directories are in their way.
     for time_s in world.now_s()..world.now_s() + 70 {
-        let time = api_kinds::time::rfc3339(time_s.cast_signed() * 1_000_000).replace(['-', ':'], "");
-        std::fs::create_dir(location.join(format!("c00-{time}-{}.backup", world.cluster.revision()))).unwrap();
+        let time =
+            api_kinds::time::rfc3339(time_s.cast_signed() * 1_000_000).replace(['-', ':'], "");
+        std::fs::create_dir(
+            location.join(format!("c00-{time}-{}.backup", world.cluster.revision())),
+        )
+        .unwrap();
     }
     world.kept = 2;
     world.start(0);

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use futures::future::BoxFuture;
-use raft_state::store::{Cursor, LeaseTime, ProposeError, ReadError, ReadLevel, Store, StoreStatus, WatchError};
+use raft_state::store::{
+    Cursor, LeaseTime, ProposeError, ReadError, ReadLevel, Store, StoreStatus, WatchError,
+};
 use raft_state::{Command, Outcome, Revision, Snapshot};
 use tests_solo::Solo;
 use tokio::sync::watch;
@@ -20,11 +22,19 @@ pub struct MemberStore {
 }
 
 impl Store for MemberStore {
-    fn propose(&self, commands: Vec<Command>, deadline: Instant) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
+    fn propose(
+        &self,
+        commands: Vec<Command>,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
         self.shared.propose(commands, deadline)
     }
 
-    fn read(&self, level: ReadLevel, deadline: Instant) -> BoxFuture<'_, Result<Snapshot, ReadError>> {
+    fn read(
+        &self,
+        level: ReadLevel,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Snapshot, ReadError>> {
         if self.lags.load(Ordering::SeqCst) {
             return Box::pin(std::future::ready(Err(ReadError::DeadlineExceeded { current: 0 })));
         }

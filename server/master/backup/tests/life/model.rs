@@ -31,7 +31,11 @@ impl ModelState {
             objects.insert(record.key.clone(), value);
         }
         let ca = ClusterFiles::decrypt(&state.files[0], keyring)?.tls["ca.key"].parse().ok()?;
-        Some(Self { objects, revoked: state.contents.revocations.iter().map(|it| it.name.clone()).collect(), ca })
+        Some(Self {
+            objects,
+            revoked: state.contents.revocations.iter().map(|it| it.name.clone()).collect(),
+            ca,
+        })
     }
 }
 

@@ -10,7 +10,10 @@ use crate::world::{World, files, target};
 pub const LATEST: Selection<'_> =
     Selection { point: RestorePoint::Latest, accepts_nearest: false, cluster: None, keyring: None };
 
-pub async fn read(location: &Path, selection: &Selection<'_>) -> Result<RecoveredState, RestoreError> {
+pub async fn read(
+    location: &Path,
+    selection: &Selection<'_>,
+) -> Result<RecoveredState, RestoreError> {
     restore::read(&target(location.into()), selection, &std::env::temp_dir()).await
 }
 
@@ -66,7 +69,8 @@ async fn the_key_of_an_earlier_installation_gives_a_warning() {
 
     let location = earlier.path("disk/0");
     for (keyring, warnings) in [(earlier.keyring(), 1), (later.keyring(), 0)] {
-        let state = read(&location, &Selection { keyring: Some(&keyring), ..LATEST }).await.unwrap();
+        let state =
+            read(&location, &Selection { keyring: Some(&keyring), ..LATEST }).await.unwrap();
         assert_eq!(state.warnings.len(), warnings, "{:?}", state.warnings);
     }
 }

@@ -12,8 +12,8 @@ use clap::{Args, FromArgMatches};
 use raft_backup::RevisionBump;
 use raft_state::store::{Member, Store, StoreStatus};
 use raft_state::{
-    Action, BackupTimeline, Command, Expect, Keyring as _, Lineage, LineageId, LineageRecord, MetadataRecord,
-    ObjectCommand, Payload, Revision, Scalars, State,
+    Action, BackupTimeline, Command, Expect, Keyring as _, Lineage, LineageId, LineageRecord,
+    MetadataRecord, ObjectCommand, Payload, Revision, Scalars, State,
 };
 use rand::distr::{Alphanumeric, SampleString};
 use rand::rngs::StdRng;
@@ -24,8 +24,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use trireme_backup::restore::RecoveredState;
 use trireme_backup::{
-    BackupPlan, BackupReport, BackupScheduler, BackupSource, BackupStatus, BackupTarget, Location, ReportFetcher,
-    Retention, S3Args, StoreDisk, WallClock,
+    BackupPlan, BackupReport, BackupScheduler, BackupSource, BackupStatus, BackupTarget, Location,
+    ReportFetcher, Retention, S3Args, StoreDisk, WallClock,
 };
 use trireme_pki::keyring::Keyring;
 
@@ -77,13 +77,15 @@ pub struct World {
 
 pub fn target(directory: PathBuf) -> BackupTarget {
     let matches = S3Args::augment_args(clap::Command::new("test")).get_matches_from(["test"]);
-    BackupTarget::open(&Location::Folder(directory), &S3Args::from_arg_matches(&matches).unwrap()).unwrap()
+    BackupTarget::open(&Location::Folder(directory), &S3Args::from_arg_matches(&matches).unwrap())
+        .unwrap()
 }
 
 /// All files below a directory, in an order that the random part of a timeline's name does not change.
 pub fn files(directory: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(directory).into_iter().flatten().map(|entry| entry.unwrap().path());
-    let mut all: Vec<PathBuf> = paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect();
+    let mut all: Vec<PathBuf> =
+        paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect();
     all.sort();
     all
 }
@@ -152,7 +154,8 @@ impl World {
     }
 
     pub fn set_location_available(&self, is_available: bool) {
-        std::os::unix::fs::symlink(if is_available { "disk" } else { "file" }, self.path("link")).unwrap();
+        std::os::unix::fs::symlink(if is_available { "disk" } else { "file" }, self.path("link"))
+            .unwrap();
         fs::rename(self.path("link"), self.path("backups")).unwrap();
     }
 
@@ -174,13 +177,21 @@ impl World {
     fn clock(&self) -> impl Fn() -> i64 + use<> {
         let started = self.started;
         let stepped_us = self.stepped_us.clone();
-        move || START_US + i64::try_from(started.elapsed().as_micros()).unwrap() + stepped_us.load(Ordering::SeqCst)
+        move || {
+            START_US
+                + i64::try_from(started.elapsed().as_micros()).unwrap()
+                + stepped_us.load(Ordering::SeqCst)
+        }
     }
 
     async fn found(&mut self, parent: Option<Lineage>) {
-        let lineage =
-            Lineage { id: LineageId(self.random.random()), ancestors: parent.iter().flat_map(Lineage::ids).collect() };
-        self.cluster.apply(LineageRecord { lineage, drawn_by: Some(self.cluster.name.clone()) }.command()).await;
+        let lineage = Lineage {
+            id: LineageId(self.random.random()),
+            ancestors: parent.iter().flat_map(Lineage::ids).collect(),
+        };
+        self.cluster
+            .apply(LineageRecord { lineage, drawn_by: Some(self.cluster.name.clone()) }.command())
+            .await;
         self.set_ca(self.cluster.state.ca);
         self.record();
         for index in 0..MASTERS {
@@ -204,14 +215,19 @@ impl World {
             state.load_cluster_metadata(&revocation.change());
         }
         assert!(state.finish_load(Scalars { hash: state.snapshot().hash(), ..contents.scalars }));
-        let replaced = std::mem::replace(&mut self.cluster, Cluster::new(self.model.len(), Solo::of(state), model));
+        let replaced = std::mem::replace(
+            &mut self.cluster,
+            Cluster::new(self.model.len(), Solo::of(state), model),
+        );
         self.found(contents.lineage).await;
         replaced
     }
 
     pub fn start(&mut self, index: usize) {
         let name = &self.cluster.name;
-        let members = (0..MASTERS as u64).map(|id| Member { id, name: id.to_string(), ..Member::default() }).collect();
+        let members = (0..MASTERS as u64)
+            .map(|id| Member { id, name: id.to_string(), ..Member::default() })
+            .collect();
         let role = StoreStatus {
             id: index as u64,
             members,
@@ -242,9 +258,20 @@ impl World {
             clock: WallClock::new(self.clock()),
         };
         let status = Arc::<BackupStatus>::default();
-        let report = BackupReport { writer: (!self.has_old_leader).then(String::new), ..BackupReport::default() };
-        let fetch: ReportFetcher = Box::new(move |_| Box::pin(std::future::ready(Ok(Some(report.clone())))));
-        let scheduler = BackupScheduler::start(store.clone(), source, plan, String::new(), status.clone(), fetch);
+        let report = BackupReport {
+            writer: (!self.has_old_leader).then(String::new),
+            ..BackupReport::default()
+        };
+        let fetch: ReportFetcher =
+            Box::new(move |_| Box::pin(std::future::ready(Ok(Some(report.clone())))));
+        let scheduler = BackupScheduler::start(
+            store.clone(),
+            source,
+            plan,
+            String::new(),
+            status.clone(),
+            fetch,
+        );
         self.cluster.masters.insert(index, Master { store, scheduler, status });
     }
 
@@ -253,8 +280,12 @@ impl World {
         self.cluster.masters.clear();
         self.pass(3000..9000).await;
         let before = std::mem::replace(&mut self.cluster.store, Solo::new()).snapshot();
-        self.cluster.apply(before.cluster_metadata().record::<LineageRecord>().unwrap().command()).await;
-        self.cluster.apply(before.cluster_metadata().record::<BackupTimeline>().unwrap().command()).await;
+        self.cluster
+            .apply(before.cluster_metadata().record::<LineageRecord>().unwrap().command())
+            .await;
+        self.cluster
+            .apply(before.cluster_metadata().record::<BackupTimeline>().unwrap().command())
+            .await;
         self.cluster.state.objects.clear();
         (0..MASTERS).for_each(|index| self.start(index));
         self.pass(1..40).await;
@@ -290,7 +321,10 @@ impl World {
     /// Writes or deletes one of a few objects.
     pub async fn write(&mut self, bytes: usize) {
         let resource = if self.random.random() { "secrets" } else { "configmaps" };
-        let key = Bytes::from(format!("/registry/core/{resource}/default/{}", self.random.random_range(0..3)));
+        let key = Bytes::from(format!(
+            "/registry/core/{resource}/default/{}",
+            self.random.random_range(0..3)
+        ));
         let objects = &mut self.cluster.state.objects;
         let action = if self.random.random_ratio(1, 4) && objects.remove(&key).is_some() {
             Action::Delete
@@ -300,7 +334,9 @@ impl World {
             objects.insert(key.clone(), json.clone());
             Action::Put(payload(&key, json))
         };
-        self.cluster.apply(Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action })).await;
+        self.cluster
+            .apply(Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action }))
+            .await;
         self.record();
         self.pass(1..40).await;
     }
@@ -322,7 +358,9 @@ impl World {
     /// Copies the directories of these masters into one.
     pub fn gather(&self, masters: std::ops::Range<usize>) -> TempDir {
         let copy = tempfile::tempdir_in(&self.directory).unwrap();
-        for directory in masters.map(|index| self.path(&format!("backups/{}", index % self.directories))) {
+        for directory in
+            masters.map(|index| self.path(&format!("backups/{}", index % self.directories)))
+        {
             for file in files(&directory) {
                 let path = copy.path().join(file.strip_prefix(&directory).unwrap());
                 fs::create_dir_all(path.parent().unwrap()).unwrap();

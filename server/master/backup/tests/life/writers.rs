@@ -18,7 +18,12 @@ async fn start(directories: usize) -> World {
 
 /// The writer that each master names.
 fn writers(world: &World) -> Vec<String> {
-    world.cluster.masters.values().map(|master| master.status.report().unwrap().writer.unwrap()).collect()
+    world
+        .cluster
+        .masters
+        .values()
+        .map(|master| master.status.report().unwrap().writer.unwrap())
+        .collect()
 }
 
 async fn check_writers_stay(world: &mut World, expected: &[&str]) {
@@ -77,8 +82,15 @@ async fn a_follower_that_lags_vouches_for_no_time() {
     store.lags.store(false, Ordering::SeqCst);
     world.work(3, 5000).await;
 
-    let meanwhile = Selection { point: RestorePoint::Time((begun_s + 10).cast_signed() * 1_000_000), ..LATEST };
-    assert!(matches!(read(&world.path("disk/1"), &meanwhile).await, Err(RestoreError::NotCovered { .. })));
+    let meanwhile =
+        Selection { point: RestorePoint::Time((begun_s + 10).cast_signed() * 1_000_000), ..LATEST };
+    assert!(matches!(
+        read(&world.path("disk/1"), &meanwhile).await,
+        Err(RestoreError::NotCovered { .. })
+    ));
     assert!(read(&world.path("disk/2"), &meanwhile).await.is_ok());
-    assert_eq!(read(&world.path("disk/1"), &LATEST).await.unwrap().contents.scalars.revision, world.cluster.revision());
+    assert_eq!(
+        read(&world.path("disk/1"), &LATEST).await.unwrap().contents.scalars.revision,
+        world.cluster.revision()
+    );
 }

@@ -76,7 +76,8 @@ impl Access {
         let roles = user.roles.iter().filter_map(|name| roles::index(store, name).ok());
         let permissions = roles.flat_map(|index| &store.roles[index].key_permission);
         let suits = |has: Type| has == wanted || has == Type::Readwrite;
-        let ranges = permissions.filter(|permission| suits(permission.perm_type())).map(range_of).collect();
+        let ranges =
+            permissions.filter(|permission| suits(permission.perm_type())).map(range_of).collect();
         let asked = KeyRange::etcd(key.clone(), range_end.clone());
         if covers(ranges, &asked) { Ok(()) } else { Err(Status::PERMISSION_DENIED) }
     }
@@ -101,7 +102,9 @@ impl Access {
         }
         for op in request.success.iter().chain(&request.failure) {
             match &op.request {
-                Some(Request::RequestRange(request)) => self.read(&request.key, &request.range_end)?,
+                Some(Request::RequestRange(request)) => {
+                    self.read(&request.key, &request.range_end)?
+                }
                 Some(Request::RequestPut(request)) => self.put(request, state)?,
                 Some(Request::RequestDeleteRange(request)) => self.delete(request)?,
                 Some(Request::RequestTxn(request)) => self.txn(request, state)?,
@@ -115,7 +118,9 @@ impl Access {
     pub(crate) fn lease(&self, id: i64, state: &Snapshot, wanted: Type) -> Result<(), Status> {
         match self {
             Self::Everything => Ok(()),
-            Self::Of(..) => state.attached(id).try_for_each(|key| self.check(wanted, key, &Bytes::new())),
+            Self::Of(..) => {
+                state.attached(id).try_for_each(|key| self.check(wanted, key, &Bytes::new()))
+            }
         }
     }
 }

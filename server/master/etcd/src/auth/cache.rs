@@ -23,7 +23,10 @@ pub(crate) struct AuthCache {
 impl AuthCache {
     pub(crate) fn new() -> Self {
         Self {
-            cached: Mutex::new((0, Arc::new(Store { revision: FIRST_REVISION, ..Store::default() }))),
+            cached: Mutex::new((
+                0,
+                Arc::new(Store { revision: FIRST_REVISION, ..Store::default() }),
+            )),
             is_enabled: CachedFlag::new(),
         }
     }
@@ -55,6 +58,8 @@ pub(crate) fn read(state: &Snapshot) -> Result<Store, Status> {
     let Some(entry) = state.get(RESERVED_KEY) else {
         return Ok(Store { revision: FIRST_REVISION, ..Store::default() });
     };
-    let damaged = |error| Status::new(Code::DataLoss, format!("etcdserver: users and roles cannot be read: {error}"));
+    let damaged = |error| {
+        Status::new(Code::DataLoss, format!("etcdserver: users and roles cannot be read: {error}"))
+    };
     Store::decode(entry.bytes()).map_err(damaged)
 }

@@ -33,7 +33,10 @@ impl Caller {
         match text("token").or_else(|| text("authorization")) {
             Some(token) => Self::Token(token.strip_prefix("Bearer ").unwrap_or(token).to_owned()),
             None if parts.extensions.get::<Certified>().is_some() => Self::Certified,
-            None => parts.extensions.get().map_or(Self::Unknown, |CommonName(name)| Self::Named(name.clone())),
+            None => parts
+                .extensions
+                .get()
+                .map_or(Self::Unknown, |CommonName(name)| Self::Named(name.clone())),
         }
     }
 }

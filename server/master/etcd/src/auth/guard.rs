@@ -58,15 +58,16 @@ impl EtcdApi {
         if matches!(path, "/etcdserverpb.Watch/Watch" | "/etcdserverpb.Lease/LeaseKeepAlive") {
             return self.dispatch(parts, body).await;
         }
-        let (caller, deadline) = (Caller::of(&parts), crate::api::deadline(grpc::timeout(&parts.headers)));
+        let (caller, deadline) =
+            (Caller::of(&parts), crate::api::deadline(grpc::timeout(&parts.headers)));
         let checked = async {
             let bytes_max = match self.access(&caller, &self.store.snapshot()) {
                 Ok(_) => self.settings.message_max(),
                 Err(_) if is_open(path) => UNKNOWN_MESSAGE_MAX,
                 // Another member may have issued the token a moment ago.
-                Err(_) => {
-                    self.access(&caller, &self.latest(false, deadline).await?).map(|_| self.settings.message_max())?
-                }
+                Err(_) => self
+                    .access(&caller, &self.latest(false, deadline).await?)
+                    .map(|_| self.settings.message_max())?,
             };
             let (message, _room) = grpc::unary(body, bytes_max, &self.account()).await?;
             if path == TXN {
@@ -92,7 +93,8 @@ fn is_open(path: &str) -> bool {
 /// Whether a call is a serializable read: it does not wait for a quorum, so its check must not either.
 fn is_stale(path: &str, message: &Bytes) -> bool {
     path == "/etcdserverpb.KV/Range"
-        && grpc::decode::<pb::RangeRequest>(message.clone()).is_ok_and(|request| request.serializable)
+        && grpc::decode::<pb::RangeRequest>(message.clone())
+            .is_ok_and(|request| request.serializable)
 }
 
 /// Checks the permission for a call.
@@ -105,7 +107,10 @@ fn permit(
     access: impl FnOnce() -> Result<Access, Status>,
     state: &Snapshot,
 ) -> Result<(), Status> {
-    let Some((service, method)) = path.strip_prefix('/').and_then(|path| path.split_once('/')) else { return Ok(()) };
+    let Some((service, method)) = path.strip_prefix('/').and_then(|path| path.split_once('/'))
+    else {
+        return Ok(());
+    };
     if is_open(path) {
         return Ok(());
     }
@@ -122,7 +127,9 @@ fn permit(
         ("etcdserverpb.Lease", "LeaseGrant")
         | ("etcdserverpb.Cluster", "MemberList")
         | ("etcdserverpb.Maintenance", "Status") => Ok(()),
-        ("etcdserverpb.Maintenance", "Alarm") if message.parse::<pb::AlarmRequest>()?.action() == AlarmAction::Get => {
+        ("etcdserverpb.Maintenance", "Alarm")
+            if message.parse::<pb::AlarmRequest>()?.action() == AlarmAction::Get =>
+        {
             Ok(())
         }
         ("etcdserverpb.Lease", "LeaseRevoke") => {
@@ -135,9 +142,19 @@ fn permit(
         ("etcdserverpb.Lease", "LeaseLeases") => {
             state.leases().keys().try_for_each(|id| access.lease(*id, state, Type::Read))
         }
-        ("etcdserverpb.Auth", "UserGet") if access.is_user(&message.parse::<pb::AuthUserGetRequest>()?.name) => Ok(()),
-        ("etcdserverpb.Auth", "RoleGet") if access.has_role(&message.parse::<pb::AuthRoleGetRequest>()?.role) => Ok(()),
-        ("v3lockpb.Lock" | "v3electionpb.Election", _) => permit_concurrency(method, message, &access),
+        ("etcdserverpb.Auth", "UserGet")
+            if access.is_user(&message.parse::<pb::AuthUserGetRequest>()?.name) =>
+        {
+            Ok(())
+        }
+        ("etcdserverpb.Auth", "RoleGet")
+            if access.has_role(&message.parse::<pb::AuthRoleGetRequest>()?.role) =>
+        {
+            Ok(())
+        }
+        ("v3lockpb.Lock" | "v3electionpb.Election", _) => {
+            permit_concurrency(method, message, &access)
+        }
         _ => access.everything(),
     }
 }

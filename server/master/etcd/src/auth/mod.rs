@@ -32,8 +32,10 @@ use crate::grpc::Body;
 use crate::status::{Code, Status};
 
 /// Members with an earlier build do not check permissions.
-const NOT_YET: Status =
-    Status::fixed(Code::Unavailable, "etcdserver: authentication can be enabled once all members are of one release");
+const NOT_YET: Status = Status::fixed(
+    Code::Unavailable,
+    "etcdserver: authentication can be enabled once all members are of one release",
+);
 
 impl EtcdApi {
     pub(crate) async fn auth_call(
@@ -51,15 +53,21 @@ impl EtcdApi {
             "UserGet" => unary(self.user_get(&message.parse()?, deadline).await),
             "UserList" => unary(self.user_list(deadline).await),
             "UserDelete" => unary(self.user_delete(&message.parse()?, deadline).await),
-            "UserChangePassword" => unary(self.user_change_password(message.parse()?, deadline).await),
+            "UserChangePassword" => {
+                unary(self.user_change_password(message.parse()?, deadline).await)
+            }
             "UserGrantRole" => unary(self.user_grant_role(&message.parse()?, deadline).await),
             "UserRevokeRole" => unary(self.user_revoke_role(&message.parse()?, deadline).await),
             "RoleAdd" => unary(self.role_add(&message.parse()?, deadline).await),
             "RoleGet" => unary(self.role_get(&message.parse()?, deadline).await),
             "RoleList" => unary(self.role_list(deadline).await),
             "RoleDelete" => unary(self.role_delete(&message.parse()?, deadline).await),
-            "RoleGrantPermission" => unary(self.role_grant_permission(message.parse()?, deadline).await),
-            "RoleRevokePermission" => unary(self.role_revoke_permission(&message.parse()?, deadline).await),
+            "RoleGrantPermission" => {
+                unary(self.role_grant_permission(message.parse()?, deadline).await)
+            }
+            "RoleRevokePermission" => {
+                unary(self.role_revoke_permission(&message.parse()?, deadline).await)
+            }
             _ => Err(Status::unknown_method("etcdserverpb.Auth", method)),
         }
     }
@@ -108,9 +116,10 @@ impl EtcdApi {
         // The check also runs for an unknown user, so that the response time does not reveal which users exist.
         let is_right = password::verify(request.password, hash, self.settings.bcrypt_cost).await?;
         match user {
-            Some(user) if is_right => {
-                Ok(pb::AuthenticateResponse { header, token: self.tokens.issue(&users, user, tokens::now_s())? })
-            }
+            Some(user) if is_right => Ok(pb::AuthenticateResponse {
+                header,
+                token: self.tokens.issue(&users, user, tokens::now_s())?,
+            }),
             _ => Err(Status::AUTH_FAILED),
         }
     }

@@ -40,7 +40,10 @@ impl EtcdApi {
         let header = self.change_users(deadline, |store| match index(store, &request.name) {
             Ok(_) => Err(Status::ROLE_EXISTS),
             Err(index) => {
-                store.roles.insert(index, Role { name: Bytes::from(request.name.clone()), key_permission: Vec::new() });
+                store.roles.insert(
+                    index,
+                    Role { name: Bytes::from(request.name.clone()), key_permission: Vec::new() },
+                );
                 Ok(true)
             }
         });
@@ -54,15 +57,29 @@ impl EtcdApi {
     ) -> Result<pb::AuthRoleGetResponse, Status> {
         let (mut store, header) = self.users(deadline).await?;
         let role = find(&mut store, &request.role)?;
-        let everything =
-            || Permission { perm_type: Type::Readwrite.into(), key: Bytes::new(), range_end: Bytes::from_static(&[0]) };
-        let perm = if request.role == ROOT { vec![everything()] } else { std::mem::take(&mut role.key_permission) };
+        let everything = || Permission {
+            perm_type: Type::Readwrite.into(),
+            key: Bytes::new(),
+            range_end: Bytes::from_static(&[0]),
+        };
+        let perm = if request.role == ROOT {
+            vec![everything()]
+        } else {
+            std::mem::take(&mut role.key_permission)
+        };
         Ok(pb::AuthRoleGetResponse { header, perm })
     }
 
-    pub(super) async fn role_list(&self, deadline: Instant) -> Result<pb::AuthRoleListResponse, Status> {
+    pub(super) async fn role_list(
+        &self,
+        deadline: Instant,
+    ) -> Result<pb::AuthRoleListResponse, Status> {
         let (store, header) = self.users(deadline).await?;
-        let roles = store.roles.iter().map(|role| String::from_utf8_lossy(&role.name).into_owned()).collect();
+        let roles = store
+            .roles
+            .iter()
+            .map(|role| String::from_utf8_lossy(&role.name).into_owned())
+            .collect();
         Ok(pb::AuthRoleListResponse { header, roles })
     }
 
@@ -124,7 +141,8 @@ fn is_of(permission: &Permission, key: &Bytes, range_end: &Bytes) -> bool {
 /// Grants a permission, or changes its type if the role already has one on the same range. Permissions are sorted by key.
 fn grant(role: &mut Role, permission: &Permission) {
     let permissions = &mut role.key_permission;
-    match permissions.iter_mut().find(|known| is_of(known, &permission.key, &permission.range_end)) {
+    match permissions.iter_mut().find(|known| is_of(known, &permission.key, &permission.range_end))
+    {
         Some(known) => known.perm_type = permission.perm_type,
         None => {
             let index = permissions.partition_point(|known| known.key <= permission.key);
@@ -138,14 +156,16 @@ mod tests {
     use super::*;
 
     fn permission(key: &'static str, end: &'static str, perm_type: Type) -> Permission {
-        let (key, range_end) = (Bytes::from_static(key.as_bytes()), Bytes::from_static(end.as_bytes()));
+        let (key, range_end) =
+            (Bytes::from_static(key.as_bytes()), Bytes::from_static(end.as_bytes()));
         Permission { perm_type: perm_type.into(), key, range_end }
     }
 
     #[test]
     fn empty_ranges_are_invalid() {
-        let check =
-            |key, end, expected| assert_eq!(is_range(&permission(key, end, Type::Read)), expected, "{key} {end}");
+        let check = |key, end, expected| {
+            assert_eq!(is_range(&permission(key, end, Type::Read)), expected, "{key} {end}")
+        };
         check("a", "", true);
         check("a", "b", true);
         check("a", "\0", true);
@@ -157,7 +177,9 @@ mod tests {
     #[test]
     fn grant_replaces_the_type_of_the_same_range() {
         let mut role = Role::default();
-        for (key, end, perm_type) in [("b", "", Type::Read), ("a", "c", Type::Write), ("b", "", Type::Readwrite)] {
+        for (key, end, perm_type) in
+            [("b", "", Type::Read), ("a", "c", Type::Write), ("b", "", Type::Readwrite)]
+        {
             grant(&mut role, &permission(key, end, perm_type));
         }
         let expected = [permission("a", "c", Type::Write), permission("b", "", Type::Readwrite)];

@@ -19,7 +19,10 @@ use crate::status::{Code, Status};
 
 impl EtcdApi {
     /// All users and roles, read from the latest state.
-    pub(super) async fn users(&self, deadline: Instant) -> Result<(Store, Option<pb::ResponseHeader>), Status> {
+    pub(super) async fn users(
+        &self,
+        deadline: Instant,
+    ) -> Result<(Store, Option<pb::ResponseHeader>), Status> {
         let state = self.latest(false, deadline).await?;
         Ok((read(&state)?, Some(self.header(state.revision()))))
     }
@@ -44,7 +47,8 @@ impl EtcdApi {
             let key = Bytes::from_static(RESERVED_KEY);
             let before = state.get(RESERVED_KEY).map_or(0, |entry| signed(entry.mod_revision));
             let operand = Operand::ModRevision(before);
-            let unchanged = Compare { keys: KeyRange::one(key.clone()), relation: Relation::Equal, operand };
+            let unchanged =
+                Compare { keys: KeyRange::one(key.clone()), relation: Relation::Equal, operand };
             let value = Some(store.encode_to_vec().into());
             let put = Op::Put(Put { key, value, lease: Some(0), want_previous: false });
             let txn = Txn { compares: vec![unchanged], then: vec![put], otherwise: Vec::new() };

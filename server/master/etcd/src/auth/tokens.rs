@@ -41,38 +41,66 @@ pub(super) fn now_s() -> u64 {
 
 impl Tokens {
     pub(crate) fn new(settings: &Settings) -> Self {
-        Self { ttl_s: settings.token_ttl.as_secs(), jwt: settings.jwt.clone(), uses: Mutex::default() }
+        Self {
+            ttl_s: settings.token_ttl.as_secs(),
+            jwt: settings.jwt.clone(),
+            uses: Mutex::default(),
+        }
     }
 
     /// Issues a token for a user whose password was verified.
     pub(super) fn issue(&self, store: &Store, user: &User, now_s: u64) -> Result<String, Status> {
         let expiry_s = now_s.saturating_add(self.ttl_s);
         let Some(keys) = &self.jwt else {
-            return Ok(format!("{}.{expiry_s}.{}", BASE64.encode(&user.name), signature(store, user, expiry_s)));
+            return Ok(format!(
+                "{}.{expiry_s}.{}",
+                BASE64.encode(&user.name),
+                signature(store, user, expiry_s)
+            ));
         };
         let header = json!({ "alg": keys.algorithm(), "typ": "JWT" });
         let name = String::from_utf8_lossy(&user.name);
         let claims = json!({ "username": name, "revision": store.revision, "exp": expiry_s, PASSWORD_CLAIM: signature(store, user, 0) });
-        let signed = format!("{}.{}", BASE64.encode(header.to_string()), BASE64.encode(claims.to_string()));
+        let signed =
+            format!("{}.{}", BASE64.encode(header.to_string()), BASE64.encode(claims.to_string()));
         let no_key = Status::fixed(Code::Unknown, "auth: JWT token provider is verify-only");
         Ok(format!("{signed}.{}", BASE64.encode(keys.sign(signed.as_bytes()).ok_or(no_key)?)))
     }
 
     /// Verifies a token and returns the name of its user. A simple token that `is_in_use` has not expired.
-    pub(super) fn verify(&self, store: &Store, token: &str, is_in_use: bool, now_s: u64) -> Result<Vec<u8>, Status> {
+    pub(super) fn verify(
+        &self,
+        store: &Store,
+        token: &str,
+        is_in_use: bool,
+        now_s: u64,
+    ) -> Result<Vec<u8>, Status> {
         let Some(keys) = &self.jwt else {
-            return self.verify_simple(store, token, is_in_use, now_s).ok_or(Status::INVALID_AUTH_TOKEN);
+            return self
+                .verify_simple(store, token, is_in_use, now_s)
+                .ok_or(Status::INVALID_AUTH_TOKEN);
         };
         let claims = verified_claims(&**keys, token, now_s).ok_or(Status::INVALID_AUTH_TOKEN)?;
         let name = claims["username"].as_str().ok_or(Status::INVALID_AUTH_TOKEN)?.as_bytes();
         let is_current = match claims[PASSWORD_CLAIM].as_str() {
-            Some(tag) => find_user(store, name).is_some_and(|user| tag == signature(store, user, 0)),
-            None => claims["revision"].as_f64().ok_or(Status::INVALID_AUTH_TOKEN)? >= store.revision as f64,
+            Some(tag) => {
+                find_user(store, name).is_some_and(|user| tag == signature(store, user, 0))
+            }
+            None => {
+                claims["revision"].as_f64().ok_or(Status::INVALID_AUTH_TOKEN)?
+                    >= store.revision as f64
+            }
         };
         if is_current { Ok(name.to_vec()) } else { Err(Status::AUTH_OLD_REVISION) }
     }
 
-    fn verify_simple(&self, store: &Store, token: &str, is_in_use: bool, now_s: u64) -> Option<Vec<u8>> {
+    fn verify_simple(
+        &self,
+        store: &Store,
+        token: &str,
+        is_in_use: bool,
+        now_s: u64,
+    ) -> Option<Vec<u8>> {
         // A restored store has no key until the first login.
         if store.token_key.is_empty() {
             return None;
@@ -82,7 +110,8 @@ impl Tokens {
         let name = BASE64.decode(name).ok()?;
         let expiry_s: u64 = expiry_s.parse().ok()?;
         let signature = BASE64.decode(signature).ok()?;
-        hmac::verify(&key(store), &signed_part(find_user(store, &name)?, expiry_s), &signature).ok()?;
+        hmac::verify(&key(store), &signed_part(find_user(store, &name)?, expiry_s), &signature)
+            .ok()?;
         let mut uses = self.uses.lock();
         if !is_in_use && now_s > expiry_s.max(uses.expiry_s.get(&signature).copied().unwrap_or(0)) {
             return None;
@@ -98,7 +127,11 @@ impl Tokens {
 }
 
 pub(super) fn find_user<'a>(store: &'a Store, name: &[u8]) -> Option<&'a User> {
-    store.users.binary_search_by(|user| user.name[..].cmp(name)).ok().map(|index| &store.users[index])
+    store
+        .users
+        .binary_search_by(|user| user.name[..].cmp(name))
+        .ok()
+        .map(|index| &store.users[index])
 }
 
 fn key(store: &Store) -> hmac::Key {
@@ -106,7 +139,13 @@ fn key(store: &Store) -> hmac::Key {
 }
 
 fn signed_part(user: &User, expiry_s: u64) -> Vec<u8> {
-    [&expiry_s.to_be_bytes()[..], &(user.name.len() as u64).to_be_bytes(), &user.name, &user.password].concat()
+    [
+        &expiry_s.to_be_bytes()[..],
+        &(user.name.len() as u64).to_be_bytes(),
+        &user.name,
+        &user.password,
+    ]
+    .concat()
 }
 
 fn signature(store: &Store, user: &User, expiry_s: u64) -> String {
@@ -119,7 +158,8 @@ fn verified_claims(keys: &dyn JwtKeys, token: &str, now_s: u64) -> Option<Value>
     if !keys.verify(signed.as_bytes(), &BASE64.decode(signature).ok()?) {
         return None;
     }
-    let claims: Value = serde_json::from_slice(&BASE64.decode(signed.split_once('.')?.1).ok()?).ok()?;
+    let claims: Value =
+        serde_json::from_slice(&BASE64.decode(signed.split_once('.')?.1).ok()?).ok()?;
     let now = now_s as f64;
     let time = |name: &str| claims.get(name).map_or(Some(now), Value::as_f64);
     (time("nbf")?..=time("exp")?).contains(&now).then_some(claims)
@@ -156,7 +196,8 @@ mod tests {
     fn token_expires_only_when_unused() {
         let tokens = Tokens::new(&Settings::default());
         let store = store("hash", "key");
-        let [used, unused] = [0, 1].map(|now_s| tokens.issue(&store, &store.users[0], now_s).unwrap());
+        let [used, unused] =
+            [0, 1].map(|now_s| tokens.issue(&store, &store.users[0], now_s).unwrap());
         for now_s in [3000, 6000, 9000] {
             assert!(tokens.verify(&store, &used, false, now_s).is_ok(), "{now_s}");
         }

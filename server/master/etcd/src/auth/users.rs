@@ -64,9 +64,16 @@ impl EtcdApi {
         Ok(pb::AuthUserGetResponse { header, roles: std::mem::take(&mut user.roles) })
     }
 
-    pub(super) async fn user_list(&self, deadline: Instant) -> Result<pb::AuthUserListResponse, Status> {
+    pub(super) async fn user_list(
+        &self,
+        deadline: Instant,
+    ) -> Result<pb::AuthUserListResponse, Status> {
         let (store, header) = self.users(deadline).await?;
-        let users = store.users.iter().map(|user| String::from_utf8_lossy(&user.name).into_owned()).collect();
+        let users = store
+            .users
+            .iter()
+            .map(|user| String::from_utf8_lossy(&user.name).into_owned())
+            .collect();
         Ok(pb::AuthUserListResponse { header, users })
     }
 
@@ -138,7 +145,8 @@ impl EtcdApi {
                 return Err(Status::INVALID_AUTH_MANAGEMENT);
             }
             let user = find(store, &request.name)?;
-            let index = user.roles.binary_search(&request.role).map_err(|_| Status::ROLE_NOT_GRANTED)?;
+            let index =
+                user.roles.binary_search(&request.role).map_err(|_| Status::ROLE_NOT_GRANTED)?;
             user.roles.remove(index);
             Ok(true)
         });

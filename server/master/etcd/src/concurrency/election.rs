@@ -41,25 +41,43 @@ impl EtcdApi {
         Ok(election::ProclaimResponse { header: self.set_value(&queue_key, request.value).await? })
     }
 
-    pub(crate) async fn resign(&self, request: election::ResignRequest) -> Result<election::ResignResponse, Status> {
+    pub(crate) async fn resign(
+        &self,
+        request: election::ResignRequest,
+    ) -> Result<election::ResignResponse, Status> {
         let queue_key = self.queue_key_of(request.leader).await?;
         Ok(election::ResignResponse { header: self.dequeue(&queue_key).await? })
     }
 
-    pub(crate) async fn leader(&self, request: election::LeaderRequest) -> Result<election::LeaderResponse, Status> {
-        let found =
-            self.range(first_of(&prefix(&request.name)), deadline(None)).await?.decode::<pb::RangeResponse>()?;
+    pub(crate) async fn leader(
+        &self,
+        request: election::LeaderRequest,
+    ) -> Result<election::LeaderResponse, Status> {
+        let found = self
+            .range(first_of(&prefix(&request.name)), deadline(None))
+            .await?
+            .decode::<pb::RangeResponse>()?;
         let kv = found.kvs.into_iter().next().ok_or(Status::NO_ELECTED_LEADER)?;
         Ok(election::LeaderResponse { header: found.header, kv: Some(kv) })
     }
 
     async fn queue_key_of(&self, leader: Option<election::LeaderKey>) -> Result<QueueKey, Status> {
-        let election::LeaderKey { key, rev, lease, .. } = leader.ok_or(Status::LEADER_KEY_MISSING)?;
+        let election::LeaderKey { key, rev, lease, .. } =
+            leader.ok_or(Status::LEADER_KEY_MISSING)?;
         Ok(QueueKey { key, create_revision: rev, lease: self.session(lease).await? })
     }
 
-    async fn set_value(&self, queue_key: &QueueKey, value: Bytes) -> Result<Option<pb::ResponseHeader>, Status> {
-        let put = pb::PutRequest { key: queue_key.key.clone(), value, lease: queue_key.lease, ..Default::default() };
+    async fn set_value(
+        &self,
+        queue_key: &QueueKey,
+        value: Bytes,
+    ) -> Result<Option<pb::ResponseHeader>, Status> {
+        let put = pb::PutRequest {
+            key: queue_key.key.clone(),
+            value,
+            lease: queue_key.lease,
+            ..Default::default()
+        };
         let request = pb::TxnRequest {
             compare: vec![created_at(&queue_key.key, queue_key.create_revision)],
             success: vec![op(Request::RequestPut(put))],

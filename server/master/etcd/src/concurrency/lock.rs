@@ -25,10 +25,17 @@ impl EtcdApi {
         Ok(v3lockpb::LockResponse { header, key: enqueued.queue_key.key })
     }
 
-    pub(crate) async fn unlock(&self, request: v3lockpb::UnlockRequest) -> Result<v3lockpb::UnlockResponse, Status> {
+    pub(crate) async fn unlock(
+        &self,
+        request: v3lockpb::UnlockRequest,
+    ) -> Result<v3lockpb::UnlockResponse, Status> {
         let delete = pb::DeleteRangeRequest { key: request.key, ..Default::default() };
         Ok(v3lockpb::UnlockResponse {
-            header: self.delete_range(delete, deadline(None)).await?.decode::<pb::DeleteRangeResponse>()?.header,
+            header: self
+                .delete_range(delete, deadline(None))
+                .await?
+                .decode::<pb::DeleteRangeResponse>()?
+                .header,
         })
     }
 }

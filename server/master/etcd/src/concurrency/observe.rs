@@ -17,9 +17,16 @@ use crate::status::Status;
 
 impl EtcdApi {
     /// Every leader from now on, with its values. Intermediate values may be skipped while the leader changes.
-    pub(crate) fn observe(self: &Arc<Self>, request: &election::LeaderRequest) -> Box<dyn FrameStream> {
-        let observer =
-            Observer { api: self.clone(), prefix: prefix(&request.name), leader: None, ready: VecDeque::new() };
+    pub(crate) fn observe(
+        self: &Arc<Self>,
+        request: &election::LeaderRequest,
+    ) -> Box<dyn FrameStream> {
+        let observer = Observer {
+            api: self.clone(),
+            prefix: prefix(&request.name),
+            leader: None,
+            ready: VecDeque::new(),
+        };
         let responses = stream::try_unfold(observer, |mut observer| async move {
             let response = observer.next().await?;
             Ok::<_, Status>(Some((response, observer)))
@@ -54,13 +61,21 @@ impl Observer {
 
     /// Reads the leader, or waits for a candidate when there is none.
     async fn find_leader(&mut self) -> Result<(), Status> {
-        let found = self.api.range(first_of(&self.prefix), deadline(None)).await?.decode::<pb::RangeResponse>()?;
+        let found = self
+            .api
+            .range(first_of(&self.prefix), deadline(None))
+            .await?
+            .decode::<pb::RangeResponse>()?;
         let revision = found.header.map_or(0, |header| header.revision);
         let Some(kv) = found.kvs.into_iter().next() else {
             let pb::RangeRequest { key, range_end, .. } = keys_with_prefix(&self.prefix);
             let start_revision = revision + 1;
-            let mut candidates =
-                self.api.watch_keys([pb::WatchCreateRequest { key, range_end, start_revision, ..Default::default() }]);
+            let mut candidates = self.api.watch_keys([pb::WatchCreateRequest {
+                key,
+                range_end,
+                start_revision,
+                ..Default::default()
+            }]);
             // The first response only confirms the watch.
             while next(&mut candidates).await?.created {}
             return Ok(());

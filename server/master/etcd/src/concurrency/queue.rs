@@ -85,9 +85,15 @@ impl EtcdApi {
     }
 
     /// Enters a queue with a lease, or finds the key that the lease has there.
-    pub(super) async fn enqueue(&self, name: &[u8], lease: i64, value: Bytes) -> Result<Enqueued, Status> {
+    pub(super) async fn enqueue(
+        &self,
+        name: &[u8],
+        lease: i64,
+        value: Bytes,
+    ) -> Result<Enqueued, Status> {
         let lease = self.session(lease).await?;
-        let key = Bytes::from([&prefix(name)[..], HexLeaseId(lease).to_string().as_bytes()].concat());
+        let key =
+            Bytes::from([&prefix(name)[..], HexLeaseId(lease).to_string().as_bytes()].concat());
         let put = pb::PutRequest { key: key.clone(), value, lease, ..Default::default() };
         let get = pb::RangeRequest { key: key.clone(), ..Default::default() };
         let request = pb::TxnRequest {
@@ -99,7 +105,11 @@ impl EtcdApi {
         let before = response.responses.into_iter().next().and_then(first_key);
         let revision = response.header.map_or(0, |header| header.revision);
         let create_revision = before.as_ref().map_or(revision, |kv| kv.create_revision);
-        Ok(Enqueued { queue_key: QueueKey { key, create_revision, lease }, header: response.header, before })
+        Ok(Enqueued {
+            queue_key: QueueKey { key, create_revision, lease },
+            header: response.header,
+            before,
+        })
     }
 
     /// Waits until a key is the first of its queue. Returns the header of the response that showed it.
@@ -116,7 +126,9 @@ impl EtcdApi {
         let turn = self.poll_queue(name, queue_key);
         match until {
             None => turn.await,
-            Some(until) => tokio::time::timeout_at(until.into(), turn).await.unwrap_or(Err(Status::DEADLINE)),
+            Some(until) => {
+                tokio::time::timeout_at(until.into(), turn).await.unwrap_or(Err(Status::DEADLINE))
+            }
         }
     }
 
@@ -137,7 +149,8 @@ impl EtcdApi {
         let mut has_waited = false;
         loop {
             let serializable = !has_waited;
-            let own = pb::RangeRequest { key: queue_key.key.clone(), serializable, ..Default::default() };
+            let own =
+                pb::RangeRequest { key: queue_key.key.clone(), serializable, ..Default::default() };
             let before = pb::RangeRequest { serializable, ..before.clone() };
             // One transaction reads both: the first key of a state holds the lock in that state.
             let success = [own, before].map(|request| op(Request::RequestRange(request))).into();
@@ -185,13 +198,17 @@ impl EtcdApi {
             grpc::append(&pb::WatchRequest { request_union }, &mut requests);
         }
         Requests::new(
-            self.stream(self.watch(Full::new(requests.freeze()), false, Caller::Certified)).into_body(),
+            self.stream(self.watch(Full::new(requests.freeze()), false, Caller::Certified))
+                .into_body(),
             usize::MAX,
         )
     }
 
     /// Leaves a queue: deletes the key, if it is still the client's.
-    pub(super) async fn dequeue(&self, queue_key: &QueueKey) -> Result<Option<pb::ResponseHeader>, Status> {
+    pub(super) async fn dequeue(
+        &self,
+        queue_key: &QueueKey,
+    ) -> Result<Option<pb::ResponseHeader>, Status> {
         let delete = pb::DeleteRangeRequest { key: queue_key.key.clone(), ..Default::default() };
         let request = pb::TxnRequest {
             compare: vec![created_at(&queue_key.key, queue_key.create_revision)],
@@ -264,7 +281,8 @@ mod tests {
 
     #[test]
     fn lease_ids_are_formatted_as_in_go() {
-        let check = |lease: i64, expected: &str| assert_eq!(HexLeaseId(lease).to_string(), expected);
+        let check =
+            |lease: i64, expected: &str| assert_eq!(HexLeaseId(lease).to_string(), expected);
         check(0x694d_77aa_9e2d_1607, "694d77aa9e2d1607");
         check(-26, "-1a");
         check(i64::MIN, "-8000000000000000");

@@ -24,22 +24,36 @@ pub(super) fn first_value(text: &[u8]) -> Result<Option<usize>, serde_json::Erro
 ///
 /// # Errors
 /// When the JSON does not match the message's fields.
-pub(super) fn decode(value: &[u8], kind: &MessageDescriptor) -> Result<DynamicMessage, serde_json::Error> {
+pub(super) fn decode(
+    value: &[u8],
+    kind: &MessageDescriptor,
+) -> Result<DynamicMessage, serde_json::Error> {
     // As etcd: unknown fields of newer clients are ignored.
     let options = DeserializeOptions::new().deny_unknown_fields(false);
-    DynamicMessage::deserialize_with_options(kind.clone(), &mut serde_json::Deserializer::from_slice(value), &options)
+    DynamicMessage::deserialize_with_options(
+        kind.clone(),
+        &mut serde_json::Deserializer::from_slice(value),
+        &options,
+    )
 }
 
 /// Appends an encoded message as JSON.
 ///
 /// # Errors
 /// When the bytes are not such a message.
-pub(super) fn encode(message: Bytes, kind: &MessageDescriptor, out: &mut Vec<u8>) -> Result<(), Status> {
+pub(super) fn encode(
+    message: Bytes,
+    kind: &MessageDescriptor,
+    out: &mut Vec<u8>,
+) -> Result<(), Status> {
     let internal = |error: String| Status::new(Code::Internal, format!("etcdserver: {error}"));
-    let message = DynamicMessage::decode(kind.clone(), message).map_err(|error| internal(error.to_string()))?;
+    let message = DynamicMessage::decode(kind.clone(), message)
+        .map_err(|error| internal(error.to_string()))?;
     let options = SerializeOptions::new().use_proto_field_name(true);
     let mut serializer = serde_json::Serializer::new(out);
-    message.serialize_with_options(&mut serializer, &options).map_err(|error| internal(error.to_string()))
+    message
+        .serialize_with_options(&mut serializer, &options)
+        .map_err(|error| internal(error.to_string()))
 }
 
 /// Encodes a message.

@@ -49,7 +49,9 @@ impl EtcdApi {
         messages: BoxStream<'static, Bytes>,
     ) -> BoxFuture<'static, Response<Body>> {
         let takes_stream = routes::find(parts.uri.path()).is_some_and(|route| route.takes_stream);
-        let frames = messages.take(if takes_stream { usize::MAX } else { 1 }).map(|text| Ok(Frame::data(text)));
+        let frames = messages
+            .take(if takes_stream { usize::MAX } else { 1 })
+            .map(|text| Ok(Frame::data(text)));
         parts.method = Method::POST;
         self.gateway(parts, UnsyncBoxBody::new(StreamBody::new(frames)))
     }
@@ -60,12 +62,17 @@ impl EtcdApi {
     }
 
     /// Answers a JSON request.
-    pub(crate) fn gateway(self: Arc<Self>, parts: Parts, body: JsonBody) -> BoxFuture<'static, Response<Body>> {
+    pub(crate) fn gateway(
+        self: Arc<Self>,
+        parts: Parts,
+        body: JsonBody,
+    ) -> BoxFuture<'static, Response<Body>> {
         Box::pin(self.translate(parts, body))
     }
 
     async fn translate(self: Arc<Self>, parts: Parts, body: JsonBody) -> Response<Body> {
-        let (true, Some(route)) = (self.settings.has_gateway, routes::find(parts.uri.path())) else {
+        let (true, Some(route)) = (self.settings.has_gateway, routes::find(parts.uri.path()))
+        else {
             return error_response(&Status::new(Code::NotFound, "Not Found"));
         };
         if parts.method != Method::POST {
@@ -77,12 +84,18 @@ impl EtcdApi {
         }
         let account = self.account_of(&parts);
         let room = account.empty(Stage::Data);
-        let (body, request_error) = requests::JsonRequestBody::new(body, route, self.json_bytes_max(), room);
+        let (body, request_error) =
+            requests::JsonRequestBody::new(body, route, self.json_bytes_max(), room);
         let mut request = Request::post(&*route.call).body(body).expect("the path of a call");
         *request.headers_mut() = metadata(&parts.headers);
         *request.extensions_mut() = parts.extensions;
         let (parts, body) = request.into_parts();
-        let permit = self.gateway_calls.clone().acquire_owned().await.expect("the semaphore is never closed");
+        let permit = self
+            .gateway_calls
+            .clone()
+            .acquire_owned()
+            .await
+            .expect("the semaphore is never closed");
         let response = self.clone().grpc_call(parts, body).await;
         responses::into_json(response, route, request_error, permit, &account).await
     }
@@ -111,7 +124,8 @@ fn is_cross_site(parts: &Parts) -> bool {
     let Some(origin) = parts.headers.get(ORIGIN) else { return false };
     let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
     let host = host.or_else(|| parts.uri.authority().map(http::uri::Authority::as_str));
-    let site = origin.to_str().ok().and_then(|origin| origin.split_once("://")).map(|(_, site)| site);
+    let site =
+        origin.to_str().ok().and_then(|origin| origin.split_once("://")).map(|(_, site)| site);
     site.is_none() || site != host
 }
 

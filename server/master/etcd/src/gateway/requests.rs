@@ -36,7 +36,12 @@ pub(super) struct JsonRequestBody<B> {
 }
 
 impl<B> JsonRequestBody<B> {
-    pub(super) fn new(body: B, route: &Route, text_max: usize, room: Reservation) -> (Self, RequestError) {
+    pub(super) fn new(
+        body: B,
+        route: &Route,
+        text_max: usize,
+        room: Reservation,
+    ) -> (Self, RequestError) {
         let request_error = RequestError::default();
         let frames = Self {
             body,
@@ -61,7 +66,9 @@ impl<B> JsonRequestBody<B> {
         if !may_be_there || is_done {
             return Ok(None);
         }
-        let invalid = |error: serde_json::Error| Status::new(Code::InvalidArgument, format!("invalid JSON: {error}"));
+        let invalid = |error: serde_json::Error| {
+            Status::new(Code::InvalidArgument, format!("invalid JSON: {error}"))
+        };
         let end = match json::first_value(&self.text) {
             Ok(end) => end,
             Err(error) if error.is_eof() && !self.has_ended => {
@@ -89,7 +96,10 @@ impl<B> JsonRequestBody<B> {
 
     fn append(&mut self, data: &Bytes) -> Result<(), Status> {
         if self.text.len() + data.len() > self.text_max {
-            let text = format!("grpc: received message larger than max (above {} bytes of JSON)", self.text_max);
+            let text = format!(
+                "grpc: received message larger than max (above {} bytes of JSON)",
+                self.text_max
+            );
             return Err(Status::new(Code::ResourceExhausted, text));
         }
         self.room.try_grow_to(self.text.len() + data.len())?;
@@ -117,7 +127,10 @@ where
     type Data = Bytes;
     type Error = String;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, String>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, String>>> {
         loop {
             match self.take() {
                 Ok(Some(message)) => return Poll::Ready(Some(Ok(Frame::data(message)))),
@@ -133,7 +146,9 @@ where
                         return self.fail(status);
                     }
                 }
-                Some(Err(error)) => return self.fail(Status::new(Code::Canceled, error.to_string())),
+                Some(Err(error)) => {
+                    return self.fail(Status::new(Code::Canceled, error.to_string()));
+                }
             }
         }
     }

@@ -31,7 +31,9 @@ pub(super) async fn into_json(
 ) -> Response<Body> {
     let message_bytes_max = account.request_bytes_max() / TRANSLATION_FACTOR;
     let source = match grpc::into_content(response) {
-        ResponseContent::Failed(status) => return error_response(request_error.get().unwrap_or(&status)),
+        ResponseContent::Failed(status) => {
+            return error_response(request_error.get().unwrap_or(&status));
+        }
         ResponseContent::Message(message) => return translate(message, route),
         ResponseContent::LongMessage(framed) => {
             let transcoder = Transcoder::new(route.output.clone(), framed.len() - grpc::PREFIX_LEN);
@@ -51,7 +53,10 @@ pub(super) async fn into_json(
     };
     // The HTTP status depends on the first message: a stream that starts with an error fails as a whole.
     match poll_fn(|cx| lines.poll_line(cx)).await {
-        Some(Ok(first)) => respond(StatusCode::OK, Body::lines(Box::new(StartedStream { first: Some(first), lines }))),
+        Some(Ok(first)) => respond(
+            StatusCode::OK,
+            Body::lines(Box::new(StartedStream { first: Some(first), lines })),
+        ),
         Some(Err(status)) => respond(http_status(status.code), Body::plain(error_line(&status))),
         None => respond(StatusCode::OK, Body::plain(Vec::new())),
     }
@@ -67,7 +72,8 @@ fn translate(message: Bytes, route: &Route) -> Response<Body> {
 
 /// The response of a failed call.
 pub(crate) fn error_response(status: &Status) -> Response<Body> {
-    let text = json!({ "error": status.message, "code": status.code as u8, "message": status.message });
+    let text =
+        json!({ "error": status.message, "code": status.code as u8, "message": status.message });
     respond(http_status(status.code), Body::plain(text.to_string()))
 }
 
@@ -87,7 +93,9 @@ fn http_status(code: Code) -> StatusCode {
     match code {
         Code::Ok => StatusCode::OK,
         Code::Canceled => StatusCode::from_u16(499).expect("three digits"),
-        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => StatusCode::BAD_REQUEST,
+        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => {
+            StatusCode::BAD_REQUEST
+        }
         Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
         Code::NotFound => StatusCode::NOT_FOUND,
         Code::PermissionDenied => StatusCode::FORBIDDEN,
@@ -111,7 +119,8 @@ impl FrameStream for LongObject {
     fn poll_next(&mut self, _: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
         Poll::Ready(self.framed.next_chunk().map(|chunk| {
             let mut text = Vec::new();
-            self.transcoder.push(chunk.slice(std::mem::take(&mut self.prefix_bytes)..), &mut text)?;
+            self.transcoder
+                .push(chunk.slice(std::mem::take(&mut self.prefix_bytes)..), &mut text)?;
             // Only its length counts in the pool.
             Ok(text.into_boxed_slice().into())
         }))
@@ -143,13 +152,17 @@ impl JsonLines {
             match ready!(self.source.poll_next(cx)) {
                 None => return Poll::Ready(None),
                 Some(Ok(frames)) if self.frames.is_empty() => self.frames = frames,
-                Some(Ok(_)) if self.frames.len() > self.message_bytes_max => break Err(NoRoom::TooLarge.into()),
+                Some(Ok(_)) if self.frames.len() > self.message_bytes_max => {
+                    break Err(NoRoom::TooLarge.into());
+                }
                 Some(Ok(more)) => {
                     let mut joined = BytesMut::from(std::mem::take(&mut self.frames));
                     joined.extend_from_slice(&more);
                     self.frames = joined.freeze();
                 }
-                Some(Err(status)) => break Err(self.request_error.get().cloned().unwrap_or(status)),
+                Some(Err(status)) => {
+                    break Err(self.request_error.get().cloned().unwrap_or(status));
+                }
             }
         };
         self.has_failed = line.is_err();

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use api_proto::etcd::DESCRIPTORS;
-use prost_reflect::{DescriptorPool, DynamicMessage, ExtensionDescriptor, MessageDescriptor, MethodDescriptor, Value};
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, ExtensionDescriptor, MessageDescriptor, MethodDescriptor, Value,
+};
 
 /// The option with a method's HTTP paths.
 const HTTP_OPTION: &str = "google.api.http";
@@ -31,7 +33,11 @@ fn routes() -> BTreeMap<String, Route> {
     let pool = DescriptorPool::decode(DESCRIPTORS).expect("the descriptors that were compiled in");
     let http = pool.get_extension_by_name(HTTP_OPTION).expect("the option is among them");
     let methods = pool.services().flat_map(|service| service.methods().collect::<Vec<_>>());
-    methods.flat_map(|method| paths_of(&method, &http).into_iter().map(move |path| (path, route(&method)))).collect()
+    methods
+        .flat_map(|method| {
+            paths_of(&method, &http).into_iter().map(move |path| (path, route(&method)))
+        })
+        .collect()
 }
 
 fn route(method: &MethodDescriptor) -> Route {

@@ -26,7 +26,11 @@ struct OpenMessage {
 }
 
 /// Translates a message that is in one piece.
-pub(super) fn encode(message: Bytes, kind: &MessageDescriptor, out: &mut Vec<u8>) -> Result<(), Status> {
+pub(super) fn encode(
+    message: Bytes,
+    kind: &MessageDescriptor,
+    out: &mut Vec<u8>,
+) -> Result<(), Status> {
     if message.len() <= BATCH_BYTES {
         return json::encode(message, kind, out);
     }
@@ -35,7 +39,10 @@ pub(super) fn encode(message: Bytes, kind: &MessageDescriptor, out: &mut Vec<u8>
 
 impl Transcoder {
     pub(super) fn new(kind: MessageDescriptor, message_bytes: usize) -> Self {
-        Self { open: vec![OpenMessage { kind, bytes_left: message_bytes, last_field: None }], has_begun: false }
+        Self {
+            open: vec![OpenMessage { kind, bytes_left: message_bytes, last_field: None }],
+            has_begun: false,
+        }
     }
 
     /// Translates the next chunk of the message.
@@ -64,7 +71,10 @@ impl OpenMessage {
     fn advance(&mut self, chunk: &mut Bytes, out: &mut Vec<u8>) -> Result<Option<Self>, Status> {
         let fields = chunk.slice(..chunk.len().min(self.bytes_left));
         let mut rest = &fields[..];
-        let field = decode_key(&mut rest).ok().and_then(|(tag, _)| self.kind.get_field(tag)).ok_or_else(malformed)?;
+        let field = decode_key(&mut rest)
+            .ok()
+            .and_then(|(tag, _)| self.kind.get_field(tag))
+            .ok_or_else(malformed)?;
 
         if let Kind::Message(kind) = field.kind()
             && let Ok(length) = decode_varint(&mut rest).map(|length| length as usize)
@@ -72,15 +82,16 @@ impl OpenMessage {
         {
             let head_bytes = fields.len() - rest.len();
             chunk.advance(head_bytes);
-            self.bytes_left = self.bytes_left.checked_sub(head_bytes + length).ok_or_else(malformed)?;
+            self.bytes_left =
+                self.bytes_left.checked_sub(head_bytes + length).ok_or_else(malformed)?;
             self.begin_value(field, out);
             out.push(b'{');
             return Ok(Some(Self { kind, bytes_left: length, last_field: None }));
         }
 
         let mut length = value_bytes(&fields, field.number()).ok_or_else(malformed)?;
-        while let Some(more) =
-            value_bytes(&fields[length..], field.number()).filter(|more| length + more <= BATCH_BYTES)
+        while let Some(more) = value_bytes(&fields[length..], field.number())
+            .filter(|more| length + more <= BATCH_BYTES)
         {
             length += more;
         }
@@ -104,7 +115,9 @@ impl OpenMessage {
             self.end_list(out);
             out.push(b',');
         }
-        out.extend_from_slice(format!("\"{}\":{}", field.name(), if field.is_list() { "[" } else { "" }).as_bytes());
+        out.extend_from_slice(
+            format!("\"{}\":{}", field.name(), if field.is_list() { "[" } else { "" }).as_bytes(),
+        );
         self.last_field = Some(field);
     }
 
@@ -139,18 +152,32 @@ mod tests {
     #[test]
     fn pieces_give_the_same_text_as_the_whole() {
         let range = |count, value_bytes| {
-            let pair = mvccpb::KeyValue { key: "k".into(), value: vec![7; value_bytes].into(), ..Default::default() };
-            Response::ResponseRange(pb::RangeResponse { kvs: vec![pair; count], count: 3, ..Default::default() })
+            let pair = mvccpb::KeyValue {
+                key: "k".into(),
+                value: vec![7; value_bytes].into(),
+                ..Default::default()
+            };
+            Response::ResponseRange(pb::RangeResponse {
+                kvs: vec![pair; count],
+                count: 3,
+                ..Default::default()
+            })
         };
         let txn = |responses: Vec<Response>| pb::TxnResponse {
             header: Some(pb::ResponseHeader::default()),
             succeeded: true,
-            responses: responses.into_iter().map(|response| pb::ResponseOp { response: Some(response) }).collect(),
+            responses: responses
+                .into_iter()
+                .map(|response| pb::ResponseOp { response: Some(response) })
+                .collect(),
         };
         let kind = &routes::find("/v3/kv/txn").unwrap().output;
-        for (count, value_bytes) in [(9000, 0), (1, BATCH_BYTES - 6), (3, BATCH_BYTES), (40, 1000)] {
+        for (count, value_bytes) in [(9000, 0), (1, BATCH_BYTES - 6), (3, BATCH_BYTES), (40, 1000)]
+        {
             let inner = Response::ResponseTxn(txn(vec![range(count, value_bytes), range(1, 1)]));
-            let message = Bytes::from(txn(vec![range(0, 0), inner, range(count, value_bytes)]).encode_to_vec());
+            let message = Bytes::from(
+                txn(vec![range(0, 0), inner, range(count, value_bytes)]).encode_to_vec(),
+            );
             let mut whole = Vec::new();
             let mut pieces = Vec::new();
             json::encode(message.clone(), kind, &mut whole).unwrap();

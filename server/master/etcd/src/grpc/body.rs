@@ -74,7 +74,10 @@ pub(crate) fn into_content(mut response: Response<Body>) -> ResponseContent {
         (BodyContent::LongMessage(message), _) => ResponseContent::LongMessage(message),
         (BodyContent::Stream(source), _) => ResponseContent::Stream(source),
         (_, Some(status)) => ResponseContent::Failed(status),
-        _ => ResponseContent::Failed(Status::new(Code::Internal, "etcdserver: a response without content")),
+        _ => ResponseContent::Failed(Status::new(
+            Code::Internal,
+            "etcdserver: a response without content",
+        )),
     }
 }
 
@@ -82,7 +85,11 @@ impl Body {
     /// Makes the body wait for room before each chunk, unless it is short.
     pub(crate) fn paced(self, account: &Account) -> Self {
         let made_bytes = match &self.0 {
-            BodyContent::Plain(bytes) | BodyContent::Message(bytes) if bytes.len() > UNCOUNTED_BYTES_MAX => bytes.len(),
+            BodyContent::Plain(bytes) | BodyContent::Message(bytes)
+                if bytes.len() > UNCOUNTED_BYTES_MAX =>
+            {
+                bytes.len()
+            }
             BodyContent::LongMessage(_) | BodyContent::Stream(_) | BodyContent::Lines(_) => 0,
             _ => return self,
         };
@@ -118,7 +125,10 @@ impl http_body::Body for Body {
     type Data = Bytes;
     type Error = Infallible;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let (frame, next) = match std::mem::replace(&mut self.0, BodyContent::Done) {
             BodyContent::Done => return Poll::Ready(None),
             BodyContent::Plain(bytes) => (Frame::data(bytes), BodyContent::Done),
@@ -139,7 +149,9 @@ impl http_body::Body for Body {
                     return Poll::Pending;
                 }
                 Poll::Ready(Some(Ok(bytes))) => (Frame::data(bytes), BodyContent::Stream(source)),
-                Poll::Ready(Some(Err(status))) => (Frame::trailers(trailers(&status)), BodyContent::Done),
+                Poll::Ready(Some(Err(status))) => {
+                    (Frame::trailers(trailers(&status)), BodyContent::Done)
+                }
                 Poll::Ready(None) => (Frame::trailers(success()), BodyContent::Done),
             },
             BodyContent::Lines(mut source) => match source.poll_next(cx) {
@@ -164,9 +176,10 @@ impl http_body::Body for Body {
             BodyContent::Done | BodyContent::Trailers(_) => SizeHint::with_exact(0),
             BodyContent::Plain(bytes) => SizeHint::with_exact(bytes.len() as u64),
             BodyContent::Paced(delivery) => delivery.size_hint(),
-            BodyContent::Message(_) | BodyContent::LongMessage(_) | BodyContent::Stream(_) | BodyContent::Lines(_) => {
-                SizeHint::default()
-            }
+            BodyContent::Message(_)
+            | BodyContent::LongMessage(_)
+            | BodyContent::Stream(_)
+            | BodyContent::Lines(_) => SizeHint::default(),
         }
     }
 }
@@ -223,7 +236,9 @@ pub(crate) fn unary_response(result: Result<impl Message, Status>) -> Response<B
 /// The response of a unary call with keys and values.
 pub(crate) fn lazy_response(result: Result<LazyMessage, Status>) -> Response<Body> {
     match result.and_then(|message| message.framed().ok_or_else(|| NoRoom::TooLarge.into())) {
-        Ok(framed) if framed.len() > UNCOUNTED_BYTES_MAX => respond(Body(BodyContent::LongMessage(Box::new(framed)))),
+        Ok(framed) if framed.len() > UNCOUNTED_BYTES_MAX => {
+            respond(Body(BodyContent::LongMessage(Box::new(framed))))
+        }
         Ok(framed) => respond(Body(BodyContent::Message(framed.into_bytes()))),
         Err(status) => status_response(&status),
     }
@@ -248,7 +263,8 @@ mod tests {
 
     #[test]
     fn messages_are_percent_encoded() {
-        let check = |text: &str, expected: &str| assert_eq!(percent_encoded(text), expected, "{text}");
+        let check =
+            |text: &str, expected: &str| assert_eq!(percent_encoded(text), expected, "{text}");
         check("etcdserver: no leader", "etcdserver: no leader");
         check("100% ä\n", "100%25 %C3%A4%0A");
     }

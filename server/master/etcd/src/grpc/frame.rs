@@ -57,7 +57,10 @@ pub(crate) fn take(buffer: &mut Bytes, bytes_max: usize) -> Result<Option<Bytes>
     let mut plain = Vec::new();
     let read = MultiGzDecoder::new(&message[..]).take(bytes_max as u64 + 1).read_to_end(&mut plain);
     read.map_err(|error| {
-        Status::new(Code::Unimplemented, format!("grpc: a compressed message must be gzip: {error}"))
+        Status::new(
+            Code::Unimplemented,
+            format!("grpc: a compressed message must be gzip: {error}"),
+        )
     })?;
     check_length(plain.len(), bytes_max)?;
     Ok(Some(plain.into()))
@@ -72,7 +75,8 @@ fn check_length(length: usize, bytes_max: usize) -> Result<(), Status> {
 }
 
 pub(crate) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {
-    M::decode(bytes).map_err(|e| Status::new(Code::Internal, format!("grpc: error unmarshalling request: {e}")))
+    M::decode(bytes)
+        .map_err(|e| Status::new(Code::Internal, format!("grpc: error unmarshalling request: {e}")))
 }
 
 #[cfg(test)]
@@ -82,7 +86,9 @@ mod tests {
     #[test]
     fn gzip_is_decompressed_up_to_the_limit() {
         let mut compressed = Vec::new();
-        flate2::read::GzEncoder::new(&[7; 1000][..], flate2::Compression::fast()).read_to_end(&mut compressed).unwrap();
+        flate2::read::GzEncoder::new(&[7; 1000][..], flate2::Compression::fast())
+            .read_to_end(&mut compressed)
+            .unwrap();
         let framed = Bytes::from([&[1], &frame(&compressed)[1..]].concat());
         assert_eq!(take(&mut framed.clone(), 1000).unwrap().unwrap(), vec![7; 1000]);
         assert_eq!(take(&mut framed.clone(), 999).unwrap_err().code, Code::ResourceExhausted);

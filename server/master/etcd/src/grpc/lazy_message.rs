@@ -48,15 +48,29 @@ impl LazyMessage {
     }
 
     /// Adds a `KeyValue` field for each entry.
-    pub(crate) fn with_entries(mut self, tag: u32, form: KeyValueForm, entries: Vec<Arc<Entry>>) -> Self {
-        let length = entries.iter().map(|entry| field_len(tag, WireKeyValue::of(entry, form).len())).sum();
+    pub(crate) fn with_entries(
+        mut self,
+        tag: u32,
+        form: KeyValueForm,
+        entries: Vec<Arc<Entry>>,
+    ) -> Self {
+        let length =
+            entries.iter().map(|entry| field_len(tag, WireKeyValue::of(entry, form).len())).sum();
         self.push(Part::Entries { tag, form, entries: entries.into_iter() }, length);
         self
     }
 
     /// Adds an `Event` field for each event.
-    pub(crate) fn with_events(mut self, tag: u32, with_previous: bool, events: Vec<Arc<Event>>) -> Self {
-        let length = events.iter().map(|event| field_len(tag, WireEvent::of(event, with_previous).len())).sum();
+    pub(crate) fn with_events(
+        mut self,
+        tag: u32,
+        with_previous: bool,
+        events: Vec<Arc<Event>>,
+    ) -> Self {
+        let length = events
+            .iter()
+            .map(|event| field_len(tag, WireEvent::of(event, with_previous).len()))
+            .sum();
         self.push(Part::Events { tag, with_previous, events: events.into_iter() }, length);
         self
     }
@@ -71,7 +85,8 @@ impl LazyMessage {
 
     /// The message with gRPC's prefix; `None` when it is too long for that.
     pub(crate) fn framed(self) -> Option<Self> {
-        let mut framed = Self { tail: Vec::with_capacity(PREFIX_LEN + self.tail.len()), ..Self::default() };
+        let mut framed =
+            Self { tail: Vec::with_capacity(PREFIX_LEN + self.tail.len()), ..Self::default() };
         framed.tail.put_u8(0);
         framed.tail.put_u32(u32::try_from(self.len()).ok()?);
         framed.append(self);
@@ -97,7 +112,8 @@ impl LazyMessage {
         if self.parts.is_empty() {
             return std::mem::take(&mut self.tail).into();
         }
-        let mut out = Vec::with_capacity(self.len().min(bytes_max.saturating_add(UNCOUNTED_BYTES_MAX)));
+        let mut out =
+            Vec::with_capacity(self.len().min(bytes_max.saturating_add(UNCOUNTED_BYTES_MAX)));
         while out.len() < bytes_max {
             let Some(part) = self.parts.front_mut() else {
                 out.append(&mut self.tail);
@@ -143,7 +159,9 @@ impl Part {
         match self {
             Self::Encoded(bytes) if bytes.is_empty() => return None,
             Self::Encoded(bytes) => out.append(bytes),
-            Self::Entries { tag, form, entries } => WireKeyValue::of(&*entries.next()?, *form).put(*tag, out),
+            Self::Entries { tag, form, entries } => {
+                WireKeyValue::of(&*entries.next()?, *form).put(*tag, out)
+            }
             Self::Events { tag, with_previous, events } => {
                 WireEvent::of(&*events.next()?, *with_previous).put(*tag, out)
             }

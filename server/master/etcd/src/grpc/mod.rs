@@ -10,7 +10,8 @@ mod requests;
 
 pub use body::Body;
 pub(crate) use body::{
-    FrameStream, ResponseContent, into_content, lazy_response, status_response, stream_response, unary_response,
+    FrameStream, ResponseContent, into_content, lazy_response, status_response, stream_response,
+    unary_response,
 };
 pub(crate) use frame::{PREFIX_LEN, append, decode, frame, unframe};
 pub(crate) use lazy_message::LazyMessage;

@@ -34,7 +34,11 @@ where
     let mut room = None;
     let mut poll = |cx: &mut Context<'_>| {
         let next = requests.poll_bytes(cx);
-        let length = if let Poll::Ready(Some(Ok(message))) = &next { message.len() } else { requests.buffer.len() };
+        let length = if let Poll::Ready(Some(Ok(message))) = &next {
+            message.len()
+        } else {
+            requests.buffer.len()
+        };
         if length > UNCOUNTED_BYTES_MAX {
             room.get_or_insert_with(|| account.empty(Stage::Data)).try_grow_to(length)?;
         }
@@ -43,9 +47,9 @@ where
     // The timer is made only for a message that is not there yet, which few are.
     let message = match poll_fn(|cx| Poll::Ready(poll(cx))).await {
         Poll::Ready(message) => message,
-        Poll::Pending => {
-            Box::pin(tokio::time::timeout(MESSAGE_TIME_LIMIT, poll_fn(poll))).await.map_err(|_| Status::TIMEOUT)?
-        }
+        Poll::Pending => Box::pin(tokio::time::timeout(MESSAGE_TIME_LIMIT, poll_fn(poll)))
+            .await
+            .map_err(|_| Status::TIMEOUT)?,
     };
     match message {
         Some(message) => Ok((message?, room)),
@@ -77,7 +81,10 @@ where
     }
 
     /// Polls for the next message.
-    pub(crate) fn poll_next<M: Message + Default>(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<M, Status>>> {
+    pub(crate) fn poll_next<M: Message + Default>(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<M, Status>>> {
         self.poll_bytes(cx).map(|next| next.map(|bytes| bytes.and_then(frame::decode)))
     }
 

@@ -33,12 +33,17 @@ struct AppliedTxn {
 }
 
 impl EtcdApi {
-    pub(crate) async fn put(&self, request: pb::PutRequest, deadline: Instant) -> Result<LazyMessage, Status> {
+    pub(crate) async fn put(
+        &self,
+        request: pb::PutRequest,
+        deadline: Instant,
+    ) -> Result<LazyMessage, Status> {
         validation::put(&request)?;
         check_size(&request, self.settings.request_bytes_max)?;
         let put = requests::put(request);
         self.check_writable(|range| range.contains(&put.key))?;
-        let applied = self.apply(Txn { then: vec![Op::Put(put)], ..Txn::default() }, deadline).await?;
+        let applied =
+            self.apply(Txn { then: vec![Op::Put(put)], ..Txn::default() }, deadline).await?;
         let previous = match applied.result.responses.into_iter().next() {
             Some(OpResponse::Put(previous)) => previous,
             _ => None,
@@ -56,7 +61,8 @@ impl EtcdApi {
         validation::delete(&request)?;
         let delete = requests::delete(request);
         self.check_writable(|range| range.overlaps(&delete.keys))?;
-        let applied = self.apply(Txn { then: vec![Op::Delete(delete)], ..Txn::default() }, deadline).await?;
+        let applied =
+            self.apply(Txn { then: vec![Op::Delete(delete)], ..Txn::default() }, deadline).await?;
         let (deleted, previous) = match applied.result.responses.into_iter().next() {
             Some(OpResponse::Delete(deleted, previous)) => (deleted, previous),
             _ => (0, Vec::new()),
@@ -66,16 +72,25 @@ impl EtcdApi {
         Ok(response)
     }
 
-    pub(crate) async fn txn(&self, request: pb::TxnRequest, deadline: Instant) -> Result<LazyMessage, Status> {
+    pub(crate) async fn txn(
+        &self,
+        request: pb::TxnRequest,
+        deadline: Instant,
+    ) -> Result<LazyMessage, Status> {
         validation::txn(&request, self.settings.txn_ops_max)?;
         check_size(&request, self.settings.request_bytes_max)?;
         let txn = requests::txn(&request, &|| self.store.snapshot().compacted() > 0)?;
         if txn.is_read_only() {
             let newest = read_only_txn::max_revision(&txn);
-            let snapshot = self.latest_for(newest, validation::is_serializable(&request), deadline).await?;
+            let snapshot =
+                self.latest_for(newest, validation::is_serializable(&request), deadline).await?;
             let mut room = self.account().empty(Stage::Data);
             let evaluate = || {
-                let result = read_only_txn::evaluate(&txn, &snapshot, &mut self.account().request_bytes_max());
+                let result = read_only_txn::evaluate(
+                    &txn,
+                    &snapshot,
+                    &mut self.account().request_bytes_max(),
+                );
                 let bytes = result.as_ref().map_or(0, |result| kept_bytes(&result.responses));
                 (result, bytes)
             };
@@ -87,7 +102,9 @@ impl EtcdApi {
         let applied = self.apply(txn, deadline).await?;
         // Clients take "too many requests" to mean that nothing was written.
         let response = self.txn_response(&request, applied, deadline).await;
-        response.map_err(|status| if status.code == Code::ResourceExhausted { Status::TIMEOUT } else { status })
+        response.map_err(|status| {
+            if status.code == Code::ResourceExhausted { Status::TIMEOUT } else { status }
+        })
     }
 
     pub(crate) async fn compact(
@@ -106,7 +123,11 @@ impl EtcdApi {
     /// What the operations of an encoded transaction take once they are decoded.
     pub(crate) fn decoded_txn_bytes(&self, message: &[u8]) -> Result<usize, Status> {
         let bytes = api_memory::count_operations(message) * OPERATION_BYTES;
-        if bytes > self.account().request_bytes_max() { Err(Status::TOO_MANY_OPS) } else { Ok(bytes) }
+        if bytes > self.account().request_bytes_max() {
+            Err(Status::TOO_MANY_OPS)
+        } else {
+            Ok(bytes)
+        }
     }
 
     /// Commits a transaction through the log.
@@ -114,16 +135,19 @@ impl EtcdApi {
         self.check_alarms(has_put(&txn), deadline).await?;
         match self.propose(Command::EtcdTxn(txn), deadline).await? {
             Outcome::Txn { revision, succeeded, responses: OpResponses(Some(responses)) } => {
-                let responses = Arc::try_unwrap(responses).unwrap_or_else(|shared| (*shared).clone());
+                let responses =
+                    Arc::try_unwrap(responses).unwrap_or_else(|shared| (*shared).clone());
                 let bytes = kept_bytes(&responses);
-                let room = (bytes > api_memory::UNCOUNTED_BYTES_MAX).then(|| self.account().count(Stage::Data, bytes));
+                let room = (bytes > api_memory::UNCOUNTED_BYTES_MAX)
+                    .then(|| self.account().count(Stage::Data, bytes));
                 Ok(AppliedTxn { revision, result: TxnResult { succeeded, responses }, room })
             }
             // It was applied while this member installed a Raft snapshot: its results are not known here.
             Outcome::Txn { .. } => Err(Status::TIMEOUT),
-            other => {
-                Err(Status::new(Code::Internal, format!("etcdserver: unexpected result of a transaction: {other:?}")))
-            }
+            other => Err(Status::new(
+                Code::Internal,
+                format!("etcdserver: unexpected result of a transaction: {other:?}"),
+            )),
         }
     }
 }

@@ -20,7 +20,11 @@ use crate::status::Status;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl EtcdApi {
-    pub(crate) async fn range(&self, request: pb::RangeRequest, deadline: Instant) -> Result<LazyMessage, Status> {
+    pub(crate) async fn range(
+        &self,
+        request: pb::RangeRequest,
+        deadline: Instant,
+    ) -> Result<LazyMessage, Status> {
         validation::range(&request)?;
         let read = requests::range(&request);
         let latest = self.latest_for(read.revision, request.serializable, deadline).await?;
@@ -29,7 +33,8 @@ impl EtcdApi {
             return Ok(responses::range(read.read(&latest), &request, self.header(current)));
         }
         let (found, room) =
-            Box::pin(self.read_range(&read, responses::form(&request), &latest, None, deadline)).await?;
+            Box::pin(self.read_range(&read, responses::form(&request), &latest, None, deadline))
+                .await?;
         let mut response = responses::range(found, &request, self.header(current));
         response.room = Some(room);
         Ok(response)
@@ -66,11 +71,13 @@ impl EtcdApi {
         let needs_values = !matches!(form, KeyValueForm::WithoutValueAndLease);
         if read.count_only {
             past.limit = 0;
-        } else if read.limit > 0 && read.sort == Sort::default() && read.bounds == Bounds::default() {
+        } else if read.limit > 0 && read.sort == Sort::default() && read.bounds == Bounds::default()
+        {
             // One more key tells whether there are more.
             past.limit = usize::try_from(read.limit).unwrap_or(usize::MAX).saturating_add(1);
         } else if revision < latest.revision() && (read.limit > 0 || !needs_values) {
-            return Box::pin(self.read_in_pages(read, needs_values, latest, past, room, deadline)).await;
+            return Box::pin(self.read_in_pages(read, needs_values, latest, past, room, deadline))
+                .await;
         }
         let (state, mut room) = self.state_at(latest, past, room, deadline).await?;
         let find = || {
@@ -79,7 +86,10 @@ impl EtcdApi {
             (found, bytes)
         };
         let found = room.add_made(deadline, find).await?;
-        Ok((RangeResult { count: state.count.map_or(found.count, |count| count as u64), ..found }, room))
+        Ok((
+            RangeResult { count: state.count.map_or(found.count, |count| count as u64), ..found },
+            room,
+        ))
     }
 
     /// Reads an old revision of which little is returned. Of each page from disk it keeps what can be in the result.
@@ -96,12 +106,17 @@ impl EtcdApi {
         let held_bytes = room.bytes();
         let bytes_max = room.account().request_bytes_max();
         past.bytes_max = bytes_max / 4;
-        let limit = if read.limit == 0 { usize::MAX } else { usize::try_from(read.limit).unwrap_or(usize::MAX) };
+        let limit = if read.limit == 0 {
+            usize::MAX
+        } else {
+            usize::try_from(read.limit).unwrap_or(usize::MAX)
+        };
         let mut found = RangeResult::default();
         loop {
             let state;
             (state, room) = self.state_at(latest, past.clone(), Some(room), deadline).await?;
-            let next = state.cut_after.as_ref().map(|last| Bytes::from([last, &b"\0"[..]].concat()));
+            let next =
+                state.cut_after.as_ref().map(|last| Bytes::from([last, &b"\0"[..]].concat()));
             let end = next.clone().map_or(past.keys.end.clone(), RangeEnd::Before);
             let keys = KeyRange { start: past.keys.start.clone(), end };
             let page = RangeRead { keys, ..read.clone() }.read(&state.snapshot);
@@ -119,7 +134,8 @@ impl EtcdApi {
 
             // The store shares the other entries.
             let own = found.entries.iter().filter(|entry| Arc::strong_count(entry) == 1);
-            let kept_bytes = own.map(|entry| entry.size_bytes()).sum::<usize>() + size_of_val(&found.entries[..]);
+            let kept_bytes = own.map(|entry| entry.size_bytes()).sum::<usize>()
+                + size_of_val(&found.entries[..]);
             room.resize(held_bytes + kept_bytes);
             match next {
                 None => return Ok((found, room)),

@@ -28,7 +28,8 @@ impl EtcdApi {
         deadline: Instant,
     ) -> Result<Box<dyn FrameStream>, Status> {
         validation::range(&request)?;
-        let is_by_key = request.sort_target() == SortTarget::Key && request.sort_order() == SortOrder::Ascend;
+        let is_by_key =
+            request.sort_target() == SortTarget::Key && request.sort_order() == SortOrder::Ascend;
         if request.sort_order() != SortOrder::None && !is_by_key {
             return Err(Status::STREAM_SORT);
         }
@@ -38,7 +39,8 @@ impl EtcdApi {
         }
         let latest = self.latest_for(read.revision, request.serializable, deadline).await?;
         let header = self.header(latest.revision());
-        let (found, room) = self.read_range(&read, responses::form(&request), &latest, None, deadline).await?;
+        let (found, room) =
+            self.read_range(&read, responses::form(&request), &latest, None, deadline).await?;
         Ok(Box::new(RangeFrameStream {
             entries: found.entries.into_iter(),
             last: Some(pb::RangeResponse {
@@ -76,7 +78,11 @@ impl FrameStream for RangeFrameStream {
             }
         }
         let head = if self.entries.len() == 0 { self.last.take() } else { None };
-        let range = LazyMessage::of(&head.unwrap_or_default()).with_entries(responses::RANGE_KVS, self.form, kvs);
+        let range = LazyMessage::of(&head.unwrap_or_default()).with_entries(
+            responses::RANGE_KVS,
+            self.form,
+            kvs,
+        );
         let message = LazyMessage::default().with_message(RANGE_RESPONSE, range);
         Poll::Ready(Some(Ok(grpc::frame(&message.into_bytes()))))
     }

@@ -10,7 +10,11 @@ use crate::status::Status;
 ///
 /// # Errors
 /// When it reads a compacted or a future revision, or the pointers of its ranges take more than `bytes_left`.
-pub(super) fn evaluate(txn: &Txn, state: &Snapshot, bytes_left: &mut usize) -> Result<TxnResult, Status> {
+pub(super) fn evaluate(
+    txn: &Txn,
+    state: &Snapshot,
+    bytes_left: &mut usize,
+) -> Result<TxnResult, Status> {
     let succeeded = txn.compares.iter().all(|compare| compare.holds(state));
     let ops = if succeeded { &txn.then } else { &txn.otherwise };
     let responses = ops.iter().map(|op| match op {
@@ -39,7 +43,8 @@ fn range(read: &RangeRead, state: &Snapshot, bytes_left: &mut usize) -> Result<O
         Some(_) => Ok(OpResponse::PastRange(read.clone())),
         None => {
             let found = read.read(state);
-            *bytes_left = bytes_left.checked_sub(size_of_val(&found.entries[..])).ok_or(NoRoom::TooLarge)?;
+            *bytes_left =
+                bytes_left.checked_sub(size_of_val(&found.entries[..])).ok_or(NoRoom::TooLarge)?;
             Ok(OpResponse::Range(found))
         }
     }

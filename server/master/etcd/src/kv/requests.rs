@@ -5,7 +5,9 @@ use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request;
 use raft_state::KeyRange;
-use raft_state::txn::{Bounds, Compare, Delete, Op, Operand, Put, RangeRead, Relation, Sort, SortBy, Txn};
+use raft_state::txn::{
+    Bounds, Compare, Delete, Op, Operand, Put, RangeRead, Relation, Sort, SortBy, Txn,
+};
 
 use crate::status::Status;
 
@@ -49,9 +51,14 @@ pub(super) fn range(request: &pb::RangeRequest) -> RangeRead {
 /// The sorting of a range request with a sort target but no order; `None` for others. For such a request etcd reads one entry
 /// more than the limit in the order of keys, sorts these by the target, and drops the last.
 pub(super) fn sort_after_limit(request: &pb::RangeRequest) -> Option<Sort> {
-    let has_order = request.sort_order() != SortOrder::None || request.sort_target() == SortTarget::Key;
-    let has_bounds =
-        [request.min_mod_revision, request.max_mod_revision, request.min_create_revision, request.max_create_revision];
+    let has_order =
+        request.sort_order() != SortOrder::None || request.sort_target() == SortTarget::Key;
+    let has_bounds = [
+        request.min_mod_revision,
+        request.max_mod_revision,
+        request.min_create_revision,
+        request.max_create_revision,
+    ];
     let is_limited_first = request.limit > 0 && !has_order && has_bounds == [0; 4];
     is_limited_first.then(|| sort(SortOrder::Ascend, request.sort_target()))
 }
@@ -72,7 +79,10 @@ fn sort(order: SortOrder, target: SortTarget) -> Sort {
 ///
 /// # Errors
 /// When a compare has an unknown target or result.
-pub(crate) fn txn(request: &pb::TxnRequest, is_compacted: &dyn Fn() -> bool) -> Result<Txn, Status> {
+pub(crate) fn txn(
+    request: &pb::TxnRequest,
+    is_compacted: &dyn Fn() -> bool,
+) -> Result<Txn, Status> {
     let op = |request| op(request, is_compacted);
     Ok(Txn {
         compares: request.compare.iter().map(compare).collect::<Result<_, _>>()?,
@@ -85,7 +95,9 @@ fn op(op: &pb::RequestOp, is_compacted: &dyn Fn() -> bool) -> Result<Op, Status>
     Ok(match op.request.as_ref().ok_or(Status::KEY_NOT_FOUND)? {
         // As in etcd: a range request of its own reads the latest state, but one in a transaction fails as compacted.
         // Before the first compaction, etcd's oldest revision is -1.
-        Request::RequestRange(request) if request.revision < -1 || (request.revision == -1 && is_compacted()) => {
+        Request::RequestRange(request)
+            if request.revision < -1 || (request.revision == -1 && is_compacted()) =>
+        {
             return Err(Status::COMPACTED);
         }
         Request::RequestRange(request) => Op::Range(range(request)),
@@ -96,7 +108,8 @@ fn op(op: &pb::RequestOp, is_compacted: &dyn Fn() -> bool) -> Result<Op, Status>
 }
 
 fn compare(compare: &pb::Compare) -> Result<Compare, Status> {
-    let unknown = || Status::new(crate::Code::InvalidArgument, "etcdserver: unknown kind of compare");
+    let unknown =
+        || Status::new(crate::Code::InvalidArgument, "etcdserver: unknown kind of compare");
     let relation = match CompareResult::try_from(compare.result).map_err(|_| unknown())? {
         CompareResult::Equal => Relation::Equal,
         CompareResult::NotEqual => Relation::NotEqual,
@@ -108,7 +121,9 @@ fn compare(compare: &pb::Compare) -> Result<Compare, Status> {
     let operand = match (CompareTarget::try_from(compare.target).map_err(|_| unknown())?, union) {
         (CompareTarget::Version, Some(TargetUnion::Version(v))) => Operand::Version(*v),
         (CompareTarget::Version, _) => Operand::Version(0),
-        (CompareTarget::Create, Some(TargetUnion::CreateRevision(v))) => Operand::CreateRevision(*v),
+        (CompareTarget::Create, Some(TargetUnion::CreateRevision(v))) => {
+            Operand::CreateRevision(*v)
+        }
         (CompareTarget::Create, _) => Operand::CreateRevision(0),
         (CompareTarget::Mod, Some(TargetUnion::ModRevision(v))) => Operand::ModRevision(*v),
         (CompareTarget::Mod, _) => Operand::ModRevision(0),
@@ -117,5 +132,9 @@ fn compare(compare: &pb::Compare) -> Result<Compare, Status> {
         (CompareTarget::Lease, Some(TargetUnion::Lease(v))) => Operand::Lease(*v),
         (CompareTarget::Lease, _) => Operand::Lease(0),
     };
-    Ok(Compare { keys: KeyRange::etcd(compare.key.clone(), compare.range_end.clone()), relation, operand })
+    Ok(Compare {
+        keys: KeyRange::etcd(compare.key.clone(), compare.range_end.clone()),
+        relation,
+        operand,
+    })
 }

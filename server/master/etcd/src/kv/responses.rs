@@ -37,24 +37,44 @@ pub(super) fn form(request: &pb::RangeRequest) -> KeyValueForm {
 
 pub(super) fn put(previous: Option<Arc<Entry>>, header: pb::ResponseHeader) -> LazyMessage {
     let fields = pb::PutResponse { header: Some(header), prev_kv: None };
-    LazyMessage::of(&fields).with_entries(PUT_PREV_KV, KeyValueForm::Whole, Vec::from_iter(previous))
+    LazyMessage::of(&fields).with_entries(
+        PUT_PREV_KV,
+        KeyValueForm::Whole,
+        Vec::from_iter(previous),
+    )
 }
 
-pub(super) fn delete(deleted: u64, previous: Vec<Arc<Entry>>, header: pb::ResponseHeader) -> LazyMessage {
-    let fields = pb::DeleteRangeResponse { header: Some(header), deleted: signed(deleted), prev_kvs: Vec::new() };
+pub(super) fn delete(
+    deleted: u64,
+    previous: Vec<Arc<Entry>>,
+    header: pb::ResponseHeader,
+) -> LazyMessage {
+    let fields = pb::DeleteRangeResponse {
+        header: Some(header),
+        deleted: signed(deleted),
+        prev_kvs: Vec::new(),
+    };
     LazyMessage::of(&fields).with_entries(DELETE_PREV_KVS, KeyValueForm::Whole, previous)
 }
 
 /// The response of a range.
-pub(super) fn range(mut found: RangeResult, request: &pb::RangeRequest, header: pb::ResponseHeader) -> LazyMessage {
+pub(super) fn range(
+    mut found: RangeResult,
+    request: &pb::RangeRequest,
+    header: pb::ResponseHeader,
+) -> LazyMessage {
     if let Some(sort) = requests::sort_after_limit(request) {
         let limit = usize::try_from(request.limit).unwrap_or(usize::MAX);
         sort.order(&mut found.entries);
         found.more = found.entries.len() > limit;
         found.entries.truncate(limit);
     }
-    let fields =
-        pb::RangeResponse { header: Some(header), kvs: Vec::new(), more: found.more, count: signed(found.count) };
+    let fields = pb::RangeResponse {
+        header: Some(header),
+        kvs: Vec::new(),
+        more: found.more,
+        count: signed(found.count),
+    };
     LazyMessage::of(&fields).with_entries(RANGE_KVS, form(request), found.entries)
 }
 
@@ -71,9 +91,14 @@ impl EtcdApi {
         while let Some(response) = responses.pop() {
             match response {
                 OpResponse::PastRange(read) => {
-                    let (found, grown) =
-                        Box::pin(self.read_range(read, KeyValueForm::Whole, &self.store.snapshot(), room, deadline))
-                            .await?;
+                    let (found, grown) = Box::pin(self.read_range(
+                        read,
+                        KeyValueForm::Whole,
+                        &self.store.snapshot(),
+                        room,
+                        deadline,
+                    ))
+                    .await?;
                     *response = OpResponse::Range(found);
                     room = Some(grown);
                 }
@@ -114,7 +139,11 @@ impl TxnResponseBuilder {
         header: pb::ResponseHeader,
     ) -> Result<LazyMessage, Status> {
         let ops = if result.succeeded { &request.success } else { &request.failure };
-        let fields = pb::TxnResponse { header: Some(header), succeeded: result.succeeded, responses: Vec::new() };
+        let fields = pb::TxnResponse {
+            header: Some(header),
+            succeeded: result.succeeded,
+            responses: Vec::new(),
+        };
         let mut response = LazyMessage::of(&fields);
         for (op, result) in ops.iter().zip(result.responses) {
             response = response.with_message(TXN_RESPONSES, self.op(op, result)?);
@@ -138,7 +167,12 @@ impl TxnResponseBuilder {
             (Some(Request::RequestTxn(request)), OpResponse::Txn(within)) => {
                 (OP_TXN, self.txn(request, within, pb::ResponseHeader::default())?)
             }
-            _ => return Err(Status::new(Code::Internal, "etcdserver: a result of another operation")),
+            _ => {
+                return Err(Status::new(
+                    Code::Internal,
+                    "etcdserver: a result of another operation",
+                ));
+            }
         };
         Ok(LazyMessage::default().with_message(tag, response))
     }

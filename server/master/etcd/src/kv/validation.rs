@@ -16,7 +16,9 @@ fn key(key: &Bytes) -> Result<(), Status> {
 
 pub(super) fn range(request: &pb::RangeRequest) -> Result<(), Status> {
     key(&request.key)?;
-    if SortOrder::try_from(request.sort_order).is_err() || SortTarget::try_from(request.sort_target).is_err() {
+    if SortOrder::try_from(request.sort_order).is_err()
+        || SortTarget::try_from(request.sort_target).is_err()
+    {
         return Err(Status::INVALID_SORT);
     }
     Ok(())
@@ -89,7 +91,9 @@ impl WriteSet {
             if let Some(Request::RequestDeleteRange(request)) = &op.request
                 && request.range_end[..] != [0]
             {
-                writes.deletions.push(KeyRange::etcd(request.key.clone(), request.range_end.clone()));
+                writes
+                    .deletions
+                    .push(KeyRange::etcd(request.key.clone(), request.range_end.clone()));
             }
         }
         for op in branch {
@@ -124,12 +128,14 @@ mod tests {
     use super::*;
 
     fn put_op(key: &'static str) -> pb::RequestOp {
-        let request = pb::PutRequest { key: Bytes::from_static(key.as_bytes()), ..Default::default() };
+        let request =
+            pb::PutRequest { key: Bytes::from_static(key.as_bytes()), ..Default::default() };
         pb::RequestOp { request: Some(Request::RequestPut(request)) }
     }
 
     fn delete_op(key: &'static str, end: &'static str) -> pb::RequestOp {
-        let (key, range_end) = (Bytes::from_static(key.as_bytes()), Bytes::from_static(end.as_bytes()));
+        let (key, range_end) =
+            (Bytes::from_static(key.as_bytes()), Bytes::from_static(end.as_bytes()));
         let request = pb::DeleteRangeRequest { key, range_end, ..Default::default() };
         pb::RequestOp { request: Some(Request::RequestDeleteRange(request)) }
     }
@@ -153,20 +159,32 @@ mod tests {
         check(vec![delete_op("a", "c"), delete_op("b", "")], Ok(()));
         check(vec![within(vec![put_op("a")], vec![put_op("a")])], Ok(()));
         check(vec![within(vec![put_op("a")], vec![]), put_op("a")], Err(Status::DUPLICATE_KEY));
-        check(vec![within(vec![put_op("a")], vec![]), within(vec![], vec![put_op("a")])], Err(Status::DUPLICATE_KEY));
-        check(vec![within(vec![delete_op("a", "")], vec![]), put_op("a")], Err(Status::DUPLICATE_KEY));
+        check(
+            vec![within(vec![put_op("a")], vec![]), within(vec![], vec![put_op("a")])],
+            Err(Status::DUPLICATE_KEY),
+        );
+        check(
+            vec![within(vec![delete_op("a", "")], vec![]), put_op("a")],
+            Err(Status::DUPLICATE_KEY),
+        );
     }
 
     #[test]
     fn nested_operations_count_with_those_around_them() {
         let check = |outer: usize, inner: usize, expected: Result<(), Status>| {
-            let names: Vec<&'static str> = (0..outer + inner).map(|i| &*format!("k{i}").leak()).collect();
+            let names: Vec<&'static str> =
+                (0..outer + inner).map(|i| &*format!("k{i}").leak()).collect();
             let mut success: Vec<_> = names[..outer].iter().map(|name| put_op(name)).collect();
             if inner > 0 {
                 success.pop();
-                success.push(within(names[outer..].iter().map(|name| put_op(name)).collect(), vec![]));
+                success
+                    .push(within(names[outer..].iter().map(|name| put_op(name)).collect(), vec![]));
             }
-            assert_eq!(txn(&pb::TxnRequest { success, ..Default::default() }, 128), expected, "{outer} {inner}");
+            assert_eq!(
+                txn(&pb::TxnRequest { success, ..Default::default() }, 128),
+                expected,
+                "{outer} {inner}"
+            );
         };
         check(128, 0, Ok(()));
         check(129, 0, Err(Status::TOO_MANY_OPS));

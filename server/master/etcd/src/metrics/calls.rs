@@ -23,8 +23,16 @@ const METHODS: [(&str, &str, &str); 12] = [
     ("v3lockpb.Lock", "unary", "Lock Unlock"),
     ("v3electionpb.Election", "unary", "Campaign Proclaim Leader Resign"),
     ("v3electionpb.Election", "server_stream", "Observe"),
-    ("etcdserverpb.Cluster", "unary", "MemberList MemberAdd MemberRemove MemberUpdate MemberPromote"),
-    ("etcdserverpb.Maintenance", "unary", "Status Alarm Defragment Hash HashKV MoveLeader Downgrade"),
+    (
+        "etcdserverpb.Cluster",
+        "unary",
+        "MemberList MemberAdd MemberRemove MemberUpdate MemberPromote",
+    ),
+    (
+        "etcdserverpb.Maintenance",
+        "unary",
+        "Status Alarm Defragment Hash HashKV MoveLeader Downgrade",
+    ),
     ("etcdserverpb.Maintenance", "server_stream", "Snapshot"),
     (
         "etcdserverpb.Auth",
@@ -56,8 +64,20 @@ const CODES: [&str; 17] = [
 ];
 
 /// Prometheus' default buckets, which etcd uses.
-const BOUNDS_US: [u64; 12] =
-    [5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000, 10_000_000, u64::MAX];
+const BOUNDS_US: [u64; 12] = [
+    5_000,
+    10_000,
+    25_000,
+    50_000,
+    100_000,
+    250_000,
+    500_000,
+    1_000_000,
+    2_500_000,
+    5_000_000,
+    10_000_000,
+    u64::MAX,
+];
 
 pub(crate) struct CallMetrics {
     methods: Vec<Arc<Method>>,
@@ -79,8 +99,13 @@ impl CallMetrics {
         let mut methods = Vec::new();
         for (service, kind, names) in METHODS {
             for name in names.split(' ') {
-                let labels = format!(r#"grpc_method="{name}",grpc_service="{service}",grpc_type="{kind}""#);
-                methods.push(Arc::new(Method { path: format!("/{service}/{name}"), labels, ..Method::default() }));
+                let labels =
+                    format!(r#"grpc_method="{name}",grpc_service="{service}",grpc_type="{kind}""#);
+                methods.push(Arc::new(Method {
+                    path: format!("/{service}/{name}"),
+                    labels,
+                    ..Method::default()
+                }));
             }
         }
         Self { methods, is_timed }
@@ -102,14 +127,19 @@ impl CallMetrics {
             // A method in use has all codes, so that a rate sees the first error.
             let shown = if method.started.load(Relaxed) > 0 { CODES.len() } else { 1 };
             for (code, count) in CODES.iter().zip(&method.handled).take(shown) {
-                page.sample(&format!(r#"grpc_code="{code}",{}"#, method.labels), count.load(Relaxed));
+                page.sample(
+                    &format!(r#"grpc_code="{code}",{}"#, method.labels),
+                    count.load(Relaxed),
+                );
             }
         }
         if self.is_timed {
             page.family("grpc_server_handling_seconds", "histogram", "Durations of calls.");
             for method in &self.methods {
-                let buckets: Vec<_> =
-                    BOUNDS_US.into_iter().zip(method.durations.iter().map(|count| count.load(Relaxed))).collect();
+                let buckets: Vec<_> = BOUNDS_US
+                    .into_iter()
+                    .zip(method.durations.iter().map(|count| count.load(Relaxed)))
+                    .collect();
                 page.durations(&method.labels, &buckets, method.sum_us.load(Relaxed));
             }
         }
@@ -139,7 +169,8 @@ impl Drop for CountedCall {
         self.method.handled[self.code as usize].fetch_add(1, Relaxed);
         if let Some(began) = self.began {
             let elapsed_us = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
-            self.method.durations[BOUNDS_US.partition_point(|bound| *bound < elapsed_us)].fetch_add(1, Relaxed);
+            self.method.durations[BOUNDS_US.partition_point(|bound| *bound < elapsed_us)]
+                .fetch_add(1, Relaxed);
             self.method.sum_us.fetch_add(elapsed_us, Relaxed);
         }
     }

@@ -38,8 +38,16 @@ impl MetricsPage {
         let mut total = 0;
         for &(bound_us, count) in buckets {
             total += count;
-            let bound = if bound_us == u64::MAX { "+Inf".to_owned() } else { (bound_us as f64 / 1e6).to_string() };
-            self.line("_bucket", format!("{labels},le=\"{bound}\"").trim_start_matches(','), &total);
+            let bound = if bound_us == u64::MAX {
+                "+Inf".to_owned()
+            } else {
+                (bound_us as f64 / 1e6).to_string()
+            };
+            self.line(
+                "_bucket",
+                format!("{labels},le=\"{bound}\"").trim_start_matches(','),
+                &total,
+            );
         }
         self.line("_sum", labels, &(sum_us as f64 / 1e6));
         self.line("_count", labels, &total);

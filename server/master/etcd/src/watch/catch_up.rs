@@ -16,7 +16,12 @@ use crate::status::Status;
 const EVENTS_MAX: usize = 512;
 
 /// Sends a watch the events after `after`, and hands it over to the hub once it has reached the hub's position.
-pub(super) async fn run(hub: Arc<WatchHub>, store: Arc<dyn Store>, watcher: Arc<Watcher>, after: Revision) {
+pub(super) async fn run(
+    hub: Arc<WatchHub>,
+    store: Arc<dyn Store>,
+    watcher: Arc<Watcher>,
+    after: Revision,
+) {
     // Events before the watch's start revision need not be read.
     let mut position = after.max(watcher.start.saturating_sub(1));
     let guard = UnsyncedGuard::new(&hub, watcher.serial, position);
@@ -64,7 +69,11 @@ pub(super) async fn run(hub: Arc<WatchHub>, store: Arc<dyn Store>, watcher: Arc<
 /// Reads the next events and sends those that match. Returns the revision that was reached.
 ///
 /// A revision whose events do not fit in memory counts as compacted, on which clients list again.
-async fn queue_next(hub: &WatchHub, cursor: &mut dyn Cursor, watcher: &Arc<Watcher>) -> Result<Revision, WatchError> {
+async fn queue_next(
+    hub: &WatchHub,
+    cursor: &mut dyn Cursor,
+    watcher: &Arc<Watcher>,
+) -> Result<Revision, WatchError> {
     let mut events = Vec::new();
     let mut bytes = 0;
     let mut collecting = None;
@@ -80,7 +89,10 @@ async fn queue_next(hub: &WatchHub, cursor: &mut dyn Cursor, watcher: &Arc<Watch
         }
         let Some(revision) = partial else { break batch.progress };
         if bytes > hub.revision_bytes_max() {
-            tracing::warn!(revision, "a watch is canceled as compacted: this revision's events do not fit in memory");
+            tracing::warn!(
+                revision,
+                "a watch is canceled as compacted: this revision's events do not fit in memory"
+            );
             return Err(WatchError::Compacted { requested: revision, floor: revision + 1 });
         }
         if collecting.is_none() {

@@ -95,14 +95,19 @@ impl WatchHub {
 
     /// The size of one revision's events above which they are not sent.
     pub(super) fn revision_bytes_max(&self) -> usize {
-        let memory = self.store.upgrade().map(|store| store.snapshot().cluster_metadata().buffer_memory_bytes());
+        let memory = self
+            .store
+            .upgrade()
+            .map(|store| store.snapshot().cluster_metadata().buffer_memory_bytes());
         memory.unwrap_or(0) / REVISION_MEMORY_SHARE
     }
 
     async fn run(self: Arc<Self>) {
         loop {
             let position = self.first_watch().await;
-            let Some(cursor) = self.store.upgrade().map(|store| store.watch(b"", position)) else { return };
+            let Some(cursor) = self.store.upgrade().map(|store| store.watch(b"", position)) else {
+                return;
+            };
             match self.publish_all(cursor).await {
                 Ok(()) => {}
                 // A Raft snapshot replaced events that were not read yet: each watch finds out whether it missed any.
@@ -113,7 +118,10 @@ impl WatchHub {
     }
 
     /// Publishes events until no synced watch is left.
-    async fn publish_all(self: &Arc<Self>, cursor: Result<Box<dyn Cursor>, WatchError>) -> Result<(), WatchError> {
+    async fn publish_all(
+        self: &Arc<Self>,
+        cursor: Result<Box<dyn Cursor>, WatchError>,
+    ) -> Result<(), WatchError> {
         let mut cursor = cursor?;
         while self.publish(cursor.next(EVENTS_MAX).await?) {}
         Ok(())
@@ -263,5 +271,6 @@ fn match_event(index: &Index, event: Event, matched: &mut Vec<Arc<Watcher>>) -> 
         }
         pending.push(shared.clone());
     });
-    shared.map_or(0, |shared| event.size_bytes() + Arc::strong_count(&shared) * size_of_val(&shared))
+    shared
+        .map_or(0, |shared| event.size_bytes() + Arc::strong_count(&shared) * size_of_val(&shared))
 }

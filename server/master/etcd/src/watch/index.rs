@@ -32,8 +32,11 @@ impl Index {
 
     pub(super) fn insert(&mut self, watcher: Arc<Watcher>, from: Revision) {
         let prefix = watcher.prefix();
-        let by_prefix =
-            if watcher.keys.is_single() { &mut self.keys } else { self.prefixes.entry(prefix.len()).or_default() };
+        let by_prefix = if watcher.keys.is_single() {
+            &mut self.keys
+        } else {
+            self.prefixes.entry(prefix.len()).or_default()
+        };
         let watchers = by_prefix.entry(prefix).or_default();
         watchers.insert(watcher.serial, IndexedWatcher { watcher, from });
     }
@@ -59,10 +62,16 @@ impl Index {
     }
 
     /// Calls `found` with every watch that matches a key and does not have the revision yet.
-    pub(super) fn for_each_match(&self, key: &[u8], revision: Revision, mut found: impl FnMut(&Arc<Watcher>)) {
+    pub(super) fn for_each_match(
+        &self,
+        key: &[u8],
+        revision: Revision,
+        mut found: impl FnMut(&Arc<Watcher>),
+    ) {
         let mut visit = |watchers: &Watchers| {
-            for indexed in
-                watchers.values().filter(|indexed| revision >= indexed.from && indexed.watcher.keys.contains(key))
+            for indexed in watchers
+                .values()
+                .filter(|indexed| revision >= indexed.from && indexed.watcher.keys.contains(key))
             {
                 found(&indexed.watcher);
             }
@@ -81,7 +90,10 @@ impl Index {
     /// Removes and returns all watches.
     pub(super) fn drain(&mut self) -> Vec<Arc<Watcher>> {
         let Self { keys, prefixes } = std::mem::take(self);
-        let watchers = keys.into_values().chain(prefixes.into_values().flat_map(HashMap::into_values)).flatten();
+        let watchers = keys
+            .into_values()
+            .chain(prefixes.into_values().flat_map(HashMap::into_values))
+            .flatten();
         watchers.map(|(_, indexed)| indexed.watcher).collect()
     }
 }

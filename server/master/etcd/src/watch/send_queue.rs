@@ -73,7 +73,12 @@ struct QueueState {
 
 impl SendQueue {
     pub(super) fn new(headers: Arc<Headers>) -> Self {
-        Self { headers, state: Mutex::default(), long_message: Mutex::default(), changed: Notify::new() }
+        Self {
+            headers,
+            state: Mutex::default(),
+            long_message: Mutex::default(),
+            changed: Notify::new(),
+        }
     }
 
     /// The header of a response at a revision.
@@ -87,8 +92,17 @@ impl SendQueue {
     }
 
     /// Queues events of a watch. `revision` is that of the response's header.
-    pub(super) fn events(&self, watcher: Arc<Watcher>, revision: Revision, events: Vec<Arc<Event>>) {
-        self.push(QueuedResponse::Events { watcher, header: self.header(revision), events: events.into() });
+    pub(super) fn events(
+        &self,
+        watcher: Arc<Watcher>,
+        revision: Revision,
+        events: Vec<Arc<Event>>,
+    ) {
+        self.push(QueuedResponse::Events {
+            watcher,
+            header: self.header(revision),
+            events: events.into(),
+        });
     }
 
     fn push(&self, item: QueuedResponse) {
@@ -193,7 +207,11 @@ impl SendQueue {
             };
             drop(state);
             if message.events_len > MESSAGE_BYTES_MAX {
-                let whole = LazyMessage::of(&message.head).with_events(EVENTS, message.with_previous, message.events);
+                let whole = LazyMessage::of(&message.head).with_events(
+                    EVENTS,
+                    message.with_previous,
+                    message.events,
+                );
                 *long_message = whole.framed().ok_or(NoRoom::TooLarge)?;
                 out.extend(long_message.next_chunk());
                 break;
@@ -222,7 +240,9 @@ impl WatchMessage {
         out.put_u8(0);
         out.put_u32(u32::try_from(length).expect("longer messages are lazy"));
         self.head.encode(out).expect("room was made");
-        self.events.iter().for_each(|event| WireEvent::of(event, self.with_previous).put(EVENTS, out));
+        self.events
+            .iter()
+            .for_each(|event| WireEvent::of(event, self.with_previous).put(EVENTS, out));
     }
 }
 
@@ -230,13 +250,18 @@ impl QueueState {
     /// Takes the first response, or as many of its events as fit a message.
     fn take_message(&mut self) -> Option<WatchMessage> {
         let message = match self.items.front_mut()? {
-            QueuedResponse::Control(head) => WatchMessage { head: std::mem::take(head), ..WatchMessage::default() },
+            QueuedResponse::Control(head) => {
+                WatchMessage { head: std::mem::take(head), ..WatchMessage::default() }
+            }
             QueuedResponse::Events { watcher, header, events: queued } => {
                 watcher.has_sent.store(true, Ordering::Relaxed);
                 let (count, events_len) = next_message_size(queued.make_contiguous(), watcher);
                 let is_last = count == queued.len();
-                let events: Vec<_> =
-                    if is_last { std::mem::take(queued).into() } else { queued.drain(..count).collect() };
+                let events: Vec<_> = if is_last {
+                    std::mem::take(queued).into()
+                } else {
+                    queued.drain(..count).collect()
+                };
                 self.bytes -= events.iter().map(event_cost).sum::<usize>();
 
                 let mut header = *header;
@@ -245,9 +270,14 @@ impl QueueState {
                     header.revision = signed(next.revision - 1);
                 }
                 let fragment = watcher.fragment && !is_last;
-                let head =
-                    pb::WatchResponse { header: Some(header), watch_id: watcher.id, fragment, ..Default::default() };
-                let message = WatchMessage { head, events, events_len, with_previous: watcher.with_previous };
+                let head = pb::WatchResponse {
+                    header: Some(header),
+                    watch_id: watcher.id,
+                    fragment,
+                    ..Default::default()
+                };
+                let message =
+                    WatchMessage { head, events, events_len, with_previous: watcher.with_previous };
                 if !is_last {
                     return Some(message);
                 }
@@ -265,8 +295,10 @@ fn next_message_size(events: &[Arc<Event>], watcher: &Watcher) -> (usize, usize)
     let mut bytes = 0;
     let mut count = 0;
     for group in events.chunk_by(|a, b| !watcher.fragment && a.revision == b.revision) {
-        let more: usize =
-            group.iter().map(|event| field_len(EVENTS, WireEvent::of(event, watcher.with_previous).len())).sum();
+        let more: usize = group
+            .iter()
+            .map(|event| field_len(EVENTS, WireEvent::of(event, watcher.with_previous).len()))
+            .sum();
         if count > 0 && HEAD_BYTES + bytes + more >= MESSAGE_BYTES_MAX {
             break;
         }

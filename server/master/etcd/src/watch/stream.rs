@@ -32,7 +32,12 @@ const INVALID_WATCH_ID: i64 = -1;
 const WATCH_BYTES: usize = 2 << 10;
 
 impl EtcdApi {
-    pub(crate) fn watch<B>(self: &Arc<Self>, body: B, needs_leader: bool, caller: Caller) -> Box<dyn FrameStream>
+    pub(crate) fn watch<B>(
+        self: &Arc<Self>,
+        body: B,
+        needs_leader: bool,
+        caller: Caller,
+    ) -> Box<dyn FrameStream>
     where
         B: http_body::Body<Data = Bytes> + Send + Unpin + 'static,
         B::Error: fmt::Display,
@@ -149,7 +154,12 @@ impl RequestStream {
                     // The client already knows of a watch that ended by itself.
                     let header = Some(self.api.current_header());
                     let watch_id = cancel.watch_id;
-                    self.queue.control(pb::WatchResponse { header, watch_id, canceled: true, ..Default::default() });
+                    self.queue.control(pb::WatchResponse {
+                        header,
+                        watch_id,
+                        canceled: true,
+                        ..Default::default()
+                    });
                 }
             }
             Some(RequestUnion::ProgressRequest(_)) => self.progress_requested = true,
@@ -175,16 +185,30 @@ impl RequestStream {
         };
         let header = Some(self.api.header(current));
         let watch_id = watcher.id;
-        self.queue.control(pb::WatchResponse { header, watch_id, created: true, ..Default::default() });
+        self.queue.control(pb::WatchResponse {
+            header,
+            watch_id,
+            created: true,
+            ..Default::default()
+        });
         self.api.hub.counts.watches.fetch_add(1, Ordering::Relaxed);
         self.watches.insert(watcher.id, watcher.clone());
         let after = watcher.start.saturating_sub(1);
         if !self.api.hub.join(&watcher, after) {
-            tokio::spawn(catch_up::run(self.api.hub.clone(), self.api.store.clone(), watcher, after));
+            tokio::spawn(catch_up::run(
+                self.api.hub.clone(),
+                self.api.store.clone(),
+                watcher,
+                after,
+            ));
         }
     }
 
-    fn watcher(&mut self, request: &pb::WatchCreateRequest, current: Revision) -> Result<Arc<Watcher>, String> {
+    fn watcher(
+        &mut self,
+        request: &pb::WatchCreateRequest,
+        current: Revision,
+    ) -> Result<Arc<Watcher>, String> {
         let start = match u64::try_from(request.start_revision) {
             Ok(0) => current + 1,
             Ok(start) => start,
@@ -193,13 +217,19 @@ impl RequestStream {
         let room = self.account.open(WATCH_BYTES + request.key.len() + request.range_end.len());
         let room = room.map_err(|refusal| Status::from(refusal).message.into_owned())?;
         // An empty key means the lowest one, a zero byte.
-        let key = if request.key.is_empty() { Bytes::from_static(&[0]) } else { request.key.clone() };
+        let key =
+            if request.key.is_empty() { Bytes::from_static(&[0]) } else { request.key.clone() };
         let access = self.api.access(&self.caller, &self.api.store.snapshot());
         let permitted = access.and_then(|access| access.read(&key, &request.range_end));
         // etcd's client recognises an invalid token by this message, and gets a new one.
-        permitted.map_err(|Status { code, message }| format!("rpc error: code = {code:?} desc = {message}"))?;
+        permitted.map_err(|Status { code, message }| {
+            format!("rpc error: code = {code:?} desc = {message}")
+        })?;
         // Copied, because each key would keep the connection's read buffer alive.
-        let keys = KeyRange::etcd(Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&request.range_end));
+        let keys = KeyRange::etcd(
+            Bytes::copy_from_slice(&key),
+            Bytes::copy_from_slice(&request.range_end),
+        );
         if keys.is_empty() {
             return Err("mvcc: watcher range is empty".to_owned());
         }

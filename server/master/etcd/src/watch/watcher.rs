@@ -47,7 +47,8 @@ impl Watcher {
 
     /// Whether the hub's position may be reported as this watch's progress.
     pub(super) fn has_reached(&self, position: Revision) -> bool {
-        self.is_synced.load(Ordering::Acquire) && position >= self.progress_min.load(Ordering::Relaxed)
+        self.is_synced.load(Ordering::Acquire)
+            && position >= self.progress_min.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_canceled(&self) -> bool {
@@ -59,7 +60,9 @@ impl Watcher {
         match &self.keys.end {
             RangeEnd::Same => self.keys.start.clone(),
             RangeEnd::Last => Bytes::new(),
-            RangeEnd::Before(end) if KeyRange::prefix(self.keys.start.clone()).end == self.keys.end => {
+            RangeEnd::Before(end)
+                if KeyRange::prefix(self.keys.start.clone()).end == self.keys.end =>
+            {
                 debug_assert!(end[..] > self.keys.start[..]);
                 self.keys.start.clone()
             }

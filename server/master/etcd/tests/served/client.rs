@@ -60,7 +60,11 @@ fn framed(message: &impl Message) -> Bytes {
 pub fn status_of(headers: &HeaderMap) -> Option<Result<(), Failed>> {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap().to_owned());
     let code: u32 = text("grpc-status")?.parse().unwrap();
-    Some(if code == 0 { Ok(()) } else { Err(Failed { code, message: text("grpc-message").unwrap_or_default() }) })
+    Some(if code == 0 {
+        Ok(())
+    } else {
+        Err(Failed { code, message: text("grpc-message").unwrap_or_default() })
+    })
 }
 
 impl TestServer {
@@ -120,14 +124,22 @@ impl TestServer {
         request.body(body).unwrap()
     }
 
-    pub async fn call<R: Message + Default>(&self, path: &str, request: impl Message) -> Result<R, Failed> {
+    pub async fn call<R: Message + Default>(
+        &self,
+        path: &str,
+        request: impl Message,
+    ) -> Result<R, Failed> {
         let mut messages = self.many(path, request).await?;
         assert_eq!(messages.len(), 1, "{path} answers once");
         Ok(messages.remove(0))
     }
 
     /// A call that answers with many messages.
-    pub async fn many<R: Message + Default>(&self, path: &str, request: impl Message) -> Result<Vec<R>, Failed> {
+    pub async fn many<R: Message + Default>(
+        &self,
+        path: &str,
+        request: impl Message,
+    ) -> Result<Vec<R>, Failed> {
         let response = self.api.clone().call(self.request(path, Full::new(framed(&request)))).await;
         if let Some(status) = status_of(response.headers()) {
             status?;
@@ -146,12 +158,23 @@ impl TestServer {
     pub async fn stream(&self, path: &str) -> Stream {
         let (requests, queue) = mpsc::unbounded_channel();
         let body = self.api.clone().call(self.request(path, Queue(queue))).await.into_body();
-        Stream { requests: Some(requests), body, buffer: BytesMut::new(), ready: VecDeque::new(), end: None }
+        Stream {
+            requests: Some(requests),
+            body,
+            buffer: BytesMut::new(),
+            ready: VecDeque::new(),
+            end: None,
+        }
     }
 
     /// A stream of responses to one request.
     pub async fn responses(&self, path: &str, request: impl Message) -> Stream {
-        let body = self.api.clone().call(self.request(path, Full::new(framed(&request)))).await.into_body();
+        let body = self
+            .api
+            .clone()
+            .call(self.request(path, Full::new(framed(&request))))
+            .await
+            .into_body();
         Stream { requests: None, body, buffer: BytesMut::new(), ready: VecDeque::new(), end: None }
     }
 
@@ -171,7 +194,8 @@ impl TestServer {
 
     /// A call of the JSON gateway whose answer goes on.
     pub async fn post(&self, path: &str, body: &str) -> http::Response<server_etcd::Body> {
-        let request = Request::post(path).body(Full::new(Bytes::copy_from_slice(body.as_bytes()))).unwrap();
+        let request =
+            Request::post(path).body(Full::new(Bytes::copy_from_slice(body.as_bytes()))).unwrap();
         self.api.clone().call(request).await
     }
 
@@ -200,7 +224,10 @@ impl http_body::Body for Queue {
     type Data = Bytes;
     type Error = Infallible;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         self.0.poll_recv(cx).map(|next| next.map(|bytes| Ok(Frame::data(bytes))))
     }
 }
@@ -216,7 +243,11 @@ pub struct Stream {
 
 impl Stream {
     pub fn send(&self, message: impl Message) {
-        self.requests.as_ref().expect("still open").send(framed(&message)).expect("the server reads");
+        self.requests
+            .as_ref()
+            .expect("still open")
+            .send(framed(&message))
+            .expect("the server reads");
     }
 
     /// The next message, or how the stream ended.

@@ -31,7 +31,11 @@ async fn calls_accept_and_return_json() {
     let server = TestServer::new();
     let check = async |path: &str, body: &str, expected: Value| {
         let (status, lines) = server.json(path, body).await;
-        assert_eq!((status, lines.into_iter().map(stripped).collect()), (200, vec![expected]), "{path} {body}");
+        assert_eq!(
+            (status, lines.into_iter().map(stripped).collect()),
+            (200, vec![expected]),
+            "{path} {body}"
+        );
     };
     check("/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#, json!({})).await;
     let kv = json!({ "key": "Zm9v", "create_revision": "2", "mod_revision": "2", "version": "1", "value": "YmFy" });
@@ -39,15 +43,30 @@ async fn calls_accept_and_return_json() {
     check("/v3/kv/range", r#"{"key":"Zm9v"}"#, found.clone()).await;
     check("/v3beta/kv/range", r#"{"key":"Zm9v"}"#, found.clone()).await;
     // Names in either spelling, numbers as such or as strings, enums by name or number; what is unknown is passed over.
-    check("/v3/kv/range", r#"{"key":"AA==","rangeEnd":"AA==","limit":"5","sort_order":1,"x":{}}"#, found.clone()).await;
-    check("/v3/kv/range", r#"{"key":"AA==","range_end":"AA==","limit":5,"sortOrder":"ASCEND"}"#, found.clone()).await;
+    check(
+        "/v3/kv/range",
+        r#"{"key":"AA==","rangeEnd":"AA==","limit":"5","sort_order":1,"x":{}}"#,
+        found.clone(),
+    )
+    .await;
+    check(
+        "/v3/kv/range",
+        r#"{"key":"AA==","range_end":"AA==","limit":5,"sortOrder":"ASCEND"}"#,
+        found.clone(),
+    )
+    .await;
     check("/v3/kv/range", r#"{"key":"eA=="}"#, json!({})).await;
     let txn = r#"{"compare":[{"result":"EQUAL","target":"VERSION","key":"Zm9v","version":"1"}],
         "success":[{"request_delete_range":{"key":"Zm9v"}}],"failure":[{"requestRange":{"key":"Zm9v"}}]}"#;
     let deleted = json!({ "succeeded": true, "responses": [{ "response_delete_range": { "deleted": "1" } }] });
     check("/v3/kv/txn", txn, deleted).await;
     check("/v3/lease/grant", r#"{"ID":7,"TTL":"60"}"#, json!({ "ID": "7", "TTL": "60" })).await;
-    check("/v3/kv/lease/timetolive", r#"{"ID":"7"}"#, json!({ "ID": "7", "TTL": "60", "grantedTTL": "60" })).await;
+    check(
+        "/v3/kv/lease/timetolive",
+        r#"{"ID":"7"}"#,
+        json!({ "ID": "7", "TTL": "60", "grantedTTL": "60" }),
+    )
+    .await;
     check("/v3/lease/leases", "", json!({ "leases": [{ "ID": "7" }] })).await;
     check("/v3/auth/role/add", r#"{"name":"r"}"#, json!({})).await;
     check("/v3/auth/role/list", "{}", json!({ "roles": ["r"] })).await;
@@ -58,8 +77,15 @@ async fn errors_have_an_http_status() {
     let server = TestServer::new();
     let check = async |path: &str, body: &str, expected: u16, code: u64, text: &str| {
         let (status, lines) = server.json(path, body).await;
-        assert_eq!((status, &lines[0]["code"]), (expected, &json!(code)), "{path} {body}: {lines:?}");
-        assert!(lines[0]["message"].as_str().is_some_and(|message| message.contains(text)), "{lines:?}");
+        assert_eq!(
+            (status, &lines[0]["code"]),
+            (expected, &json!(code)),
+            "{path} {body}: {lines:?}"
+        );
+        assert!(
+            lines[0]["message"].as_str().is_some_and(|message| message.contains(text)),
+            "{lines:?}"
+        );
         assert_eq!(lines[0]["error"], lines[0]["message"]);
     };
     check("/v3/kv/range", "{}", 400, 3, "etcdserver: key is not provided").await;
@@ -78,7 +104,9 @@ async fn errors_have_an_http_status() {
 #[tokio::test]
 async fn cross_site_requests_are_refused() {
     let server = TestServer::new();
-    let request = Request::post("/v3/kv/put").header("host", "127.0.0.1:2379").header("origin", "https://example.com");
+    let request = Request::post("/v3/kv/put")
+        .header("host", "127.0.0.1:2379")
+        .header("origin", "https://example.com");
     let request = request.body(Full::from(r#"{"key":"Zm9v"}"#)).unwrap();
     assert_eq!(server.api.clone().call(request).await.status(), 403);
 }
@@ -92,7 +120,10 @@ async fn streams_return_a_line_per_message() {
     let mut text = Vec::new();
     let mut line = async || -> Value {
         while !text.contains(&b'\n') {
-            let frame = std::future::poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await.unwrap().unwrap();
+            let frame = std::future::poll_fn(|cx| Pin::new(&mut body).poll_frame(cx))
+                .await
+                .unwrap()
+                .unwrap();
             text.extend_from_slice(&frame.into_data().unwrap());
         }
         let end = text.iter().position(|byte| *byte == b'\n').unwrap();
@@ -114,7 +145,8 @@ async fn streams_return_a_line_per_message() {
 async fn request_streams_are_answered_message_by_message() {
     let server = TestServer::new();
     server.json("/v3/lease/grant", r#"{"ID":7,"TTL":60}"#).await;
-    let (status, lines) = server.json("/v3/lease/keepalive", r#"{"ID":7} {"ID":"9"}{"ID":7}"#).await;
+    let (status, lines) =
+        server.json("/v3/lease/keepalive", r#"{"ID":7} {"ID":"9"}{"ID":7}"#).await;
     let answered = |id: &str| json!({ "result": { "ID": id, "TTL": "60" } });
     let expected = vec![answered("7"), json!({ "result": { "ID": "9" } }), answered("7")];
     assert_eq!((status, lines.into_iter().map(stripped).collect()), (200, expected));
@@ -124,7 +156,8 @@ async fn request_streams_are_answered_message_by_message() {
 
 #[tokio::test]
 async fn each_message_is_a_chunk_of_its_own() {
-    let mut body = TestServer::new().post("/v3/lease/keepalive", r#"{"ID":7}{"ID":9}"#).await.into_body();
+    let mut body =
+        TestServer::new().post("/v3/lease/keepalive", r#"{"ID":7}{"ID":9}"#).await.into_body();
     for id in ["7", "9"] {
         let chunk = body.frame().await.unwrap().unwrap().into_data().unwrap();
         assert_eq!(serde_json::from_slice::<Value>(&chunk).unwrap()["result"]["ID"], id);
@@ -133,9 +166,17 @@ async fn each_message_is_a_chunk_of_its_own() {
 
 #[tokio::test]
 async fn a_call_waits_while_streams_use_up_the_limit() {
-    let server = TestServer::configured(Solo::new(), None, Settings { streams_max: 1, ..Settings::default() });
-    let status =
-        || server.post("/v3/maintenance/status", "{}").now_or_never().map(|response| response.status().as_u16());
+    let server = TestServer::configured(
+        Solo::new(),
+        None,
+        Settings { streams_max: 1, ..Settings::default() },
+    );
+    let status = || {
+        server
+            .post("/v3/maintenance/status", "{}")
+            .now_or_never()
+            .map(|response| response.status().as_u16())
+    };
     let watch = server.post("/v3/watch", r#"{"create_request":{"key":"Zm9v"}}"#).await;
     assert_eq!(status(), None);
     drop(watch);

@@ -15,7 +15,11 @@ use crate::client::{TestServer, failed, status_of};
 async fn serializable_read_waits_for_a_known_revision() {
     let store = Solo::new();
     let before = store.snapshot();
-    let put = pb::PutRequest { key: Bytes::from_static(b"a"), value: Bytes::from_static(b"1"), ..Default::default() };
+    let put = pb::PutRequest {
+        key: Bytes::from_static(b"a"),
+        value: Bytes::from_static(b"1"),
+        ..Default::default()
+    };
     let elsewhere = TestServer::over(store.clone(), None);
     let _: pb::PutResponse = elsewhere.call("/etcdserverpb.KV/Put", put).await.unwrap();
     let lagging = || {
@@ -30,7 +34,10 @@ async fn serializable_read_waits_for_a_known_revision() {
         ..Default::default()
     };
     let range = async |revision: i64| {
-        lagging().call::<pb::RangeResponse>("/etcdserverpb.KV/Range", read(revision)).await.map(|found| found.kvs.len())
+        lagging()
+            .call::<pb::RangeResponse>("/etcdserverpb.KV/Range", read(revision))
+            .await
+            .map(|found| found.kvs.len())
     };
     let txn = async |revision: i64| {
         let success = vec![pb::RequestOp { request: Some(Request::RequestRange(read(revision))) }];
@@ -42,7 +49,11 @@ async fn serializable_read_waits_for_a_known_revision() {
         }
     };
     let future = || Err(failed(&Status::FUTURE_REVISION));
-    assert_eq!((range(0).await, txn(0).await), (Ok(0), Ok(0)), "a stale read of the latest does not wait");
+    assert_eq!(
+        (range(0).await, txn(0).await),
+        (Ok(0), Ok(0)),
+        "a stale read of the latest does not wait"
+    );
     assert_eq!((range(2).await, txn(2).await), (Ok(1), Ok(1)), "what was handed out is waited for");
     assert_eq!((range(3).await, txn(3).await), (future(), future()), "nobody has handed it out");
 }
@@ -53,11 +64,15 @@ async fn calls_are_held_until_the_member_has_caught_up_or_their_deadline() {
     store.status.send_modify(|status| status.is_catching_up = true);
     let server = TestServer::over(store.clone(), None);
     let hold = |path: &str, (name, value): (&str, &str)| {
-        let request = http::Request::post(path).header("content-type", "application/grpc").header(name, value);
+        let request = http::Request::post(path)
+            .header("content-type", "application/grpc")
+            .header(name, value);
         server.api.hold(&request.body(()).unwrap())
     };
     let (range, patient) = ("/etcdserverpb.KV/Range", ("hasleader", "false"));
-    for (header, expected) in [(("hasleader", "true"), Status::NO_LEADER), (("grpc-timeout", "20m"), Status::TIMEOUT)] {
+    for (header, expected) in
+        [(("hasleader", "true"), Status::NO_LEADER), (("grpc-timeout", "20m"), Status::TIMEOUT)]
+    {
         let refusal = hold(range, header).unwrap().await.unwrap();
         assert_eq!(status_of(refusal.headers()), Some(Err(failed(&expected))), "{header:?}");
     }

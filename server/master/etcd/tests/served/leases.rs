@@ -15,7 +15,10 @@ async fn grant_limits_the_ttl_and_refuses_duplicates() {
     let server = TestServer::new();
     assert_eq!(grant(&server, 7, 1).await.map(|r| (r.id, r.ttl)), Ok((7, 2)));
     assert_eq!(grant(&server, 7, 10).await.map(drop), Err(failed(&Status::LEASE_EXISTS)));
-    assert_eq!(grant(&server, 8, 9_000_000_001).await.map(drop), Err(failed(&Status::LEASE_TTL_TOO_LARGE)));
+    assert_eq!(
+        grant(&server, 8, 9_000_000_001).await.map(drop),
+        Err(failed(&Status::LEASE_TTL_TOO_LARGE))
+    );
     let minted = grant(&server, 0, 60).await.unwrap();
     assert!(minted.id > 0);
     assert_eq!(grant(&server, -7, 60).await.map(|r| (r.id, r.ttl)), Ok((-7, 60)));
@@ -23,7 +26,8 @@ async fn grant_limits_the_ttl_and_refuses_duplicates() {
     let request = pb::PutRequest { key: Bytes::from_static(b"k"), lease: -7, ..Default::default() };
     let _: pb::PutResponse = server.call("/etcdserverpb.KV/Put", request).await.unwrap();
     let request = pb::LeaseTimeToLiveRequest { id: -7, keys: true };
-    let time: pb::LeaseTimeToLiveResponse = server.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await.unwrap();
+    let time: pb::LeaseTimeToLiveResponse =
+        server.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await.unwrap();
     assert_eq!((time.granted_ttl, time.keys), (60, vec![Bytes::from_static(b"k")]));
 }
 
@@ -34,19 +38,27 @@ async fn revoking_a_lease_deletes_its_keys() {
     let request = pb::PutRequest { key: Bytes::from_static(b"k"), lease: 7, ..Default::default() };
     let _: pb::PutResponse = server.call("/etcdserverpb.KV/Put", request).await.unwrap();
     let request = pb::LeaseTimeToLiveRequest { id: 7, keys: true };
-    let time: pb::LeaseTimeToLiveResponse = server.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await.unwrap();
+    let time: pb::LeaseTimeToLiveResponse =
+        server.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await.unwrap();
     assert_eq!((time.ttl, time.granted_ttl, time.keys), (100, 100, vec![Bytes::from_static(b"k")]));
     let list: pb::LeaseLeasesResponse =
         server.call("/etcdserverpb.Lease/LeaseLeases", pb::LeaseLeasesRequest {}).await.unwrap();
     assert_eq!(list.leases, [pb::LeaseStatus { id: 7 }]);
-    let revoked =
-        server.call::<pb::LeaseRevokeResponse>("/etcdserverpb.Lease/LeaseRevoke", pb::LeaseRevokeRequest { id: 7 });
+    let revoked = server.call::<pb::LeaseRevokeResponse>(
+        "/etcdserverpb.Lease/LeaseRevoke",
+        pb::LeaseRevokeRequest { id: 7 },
+    );
     assert_eq!(revoked.await.unwrap().header.unwrap().revision, 3);
-    let again =
-        server.call::<pb::LeaseRevokeResponse>("/etcdserverpb.Lease/LeaseRevoke", pb::LeaseRevokeRequest { id: 7 });
+    let again = server.call::<pb::LeaseRevokeResponse>(
+        "/etcdserverpb.Lease/LeaseRevoke",
+        pb::LeaseRevokeRequest { id: 7 },
+    );
     assert_eq!(again.await.map(drop), Err(failed(&Status::LEASE_NOT_FOUND)));
     let gone: pb::LeaseTimeToLiveResponse = server
-        .call("/etcdserverpb.Lease/LeaseTimeToLive", pb::LeaseTimeToLiveRequest { id: 7, keys: false })
+        .call(
+            "/etcdserverpb.Lease/LeaseTimeToLive",
+            pb::LeaseTimeToLiveRequest { id: 7, keys: false },
+        )
         .await
         .unwrap();
     assert_eq!(gone.ttl, -1);
@@ -65,5 +77,8 @@ async fn keep_alive_answers_in_order_and_reports_missing_leases() {
         assert_eq!((answer.id, answer.ttl), expected);
     }
     server.api.stop();
-    assert_eq!(stream.next::<pb::LeaseKeepAliveResponse>().await, Err(Err(failed(&Status::STOPPED))));
+    assert_eq!(
+        stream.next::<pb::LeaseKeepAliveResponse>().await,
+        Err(Err(failed(&Status::STOPPED)))
+    );
 }

@@ -10,17 +10,23 @@ use crate::client::{Failed, TestServer, failed};
 
 async fn grant(server: &TestServer, id: i64) {
     let request = pb::LeaseGrantRequest { id, ttl: 60 };
-    let _: pb::LeaseGrantResponse = server.call("/etcdserverpb.Lease/LeaseGrant", request).await.unwrap();
+    let _: pb::LeaseGrantResponse =
+        server.call("/etcdserverpb.Lease/LeaseGrant", request).await.unwrap();
 }
 
 async fn revoke(server: &TestServer, id: i64) {
-    let _: pb::LeaseRevokeResponse =
-        server.call("/etcdserverpb.Lease/LeaseRevoke", pb::LeaseRevokeRequest { id }).await.unwrap();
+    let _: pb::LeaseRevokeResponse = server
+        .call("/etcdserverpb.Lease/LeaseRevoke", pb::LeaseRevokeRequest { id })
+        .await
+        .unwrap();
 }
 
 async fn lock(server: &TestServer, lease: i64) -> Result<Bytes, Failed> {
     let request = v3lockpb::LockRequest { name: Bytes::from_static(b"l"), lease };
-    server.call::<v3lockpb::LockResponse>("/v3lockpb.Lock/Lock", request).await.map(|response| response.key)
+    server
+        .call::<v3lockpb::LockResponse>("/v3lockpb.Lock/Lock", request)
+        .await
+        .map(|response| response.key)
 }
 
 async fn unlock(server: &TestServer, key: Bytes) {

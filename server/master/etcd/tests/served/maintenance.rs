@@ -19,12 +19,14 @@ async fn status_reports_leader_and_size() {
 async fn equal_keyspaces_have_equal_hashes() {
     let (a, b) = (TestServer::new(), TestServer::new());
     let put = async |server: &TestServer, name: &'static str| {
-        let request = pb::PutRequest { key: Bytes::from_static(name.as_bytes()), ..Default::default() };
+        let request =
+            pb::PutRequest { key: Bytes::from_static(name.as_bytes()), ..Default::default() };
         let _: pb::PutResponse = server.call("/etcdserverpb.KV/Put", request).await.unwrap();
     };
     let hash = async |server: &TestServer, revision: i64| -> u32 {
         let request = pb::HashKvRequest { revision };
-        let answer: pb::HashKvResponse = server.call("/etcdserverpb.Maintenance/HashKV", request).await.unwrap();
+        let answer: pb::HashKvResponse =
+            server.call("/etcdserverpb.Maintenance/HashKV", request).await.unwrap();
         answer.hash
     };
     for server in [&a, &b] {
@@ -37,18 +39,25 @@ async fn equal_keyspaces_have_equal_hashes() {
     put(&a, "three").await;
     assert_eq!(hash(&a, 3).await, then);
     assert_ne!(hash(&a, 0).await, then);
-    let future = a.call::<pb::HashKvResponse>("/etcdserverpb.Maintenance/HashKV", pb::HashKvRequest { revision: 99 });
+    let future = a.call::<pb::HashKvResponse>(
+        "/etcdserverpb.Maintenance/HashKV",
+        pb::HashKvRequest { revision: 99 },
+    );
     assert_eq!(future.await.map(drop), Err(failed(&Status::FUTURE_REVISION)));
 }
 
 #[tokio::test]
 async fn unsupported_calls_return_etcds_errors() {
     let server = TestServer::new();
-    let moved = server
-        .call::<pb::MoveLeaderResponse>("/etcdserverpb.Maintenance/MoveLeader", pb::MoveLeaderRequest { target_id: 9 });
+    let moved = server.call::<pb::MoveLeaderResponse>(
+        "/etcdserverpb.Maintenance/MoveLeader",
+        pb::MoveLeaderRequest { target_id: 9 },
+    );
     assert_eq!(moved.await.map(drop), Err(failed(&Status::BAD_TRANSFEREE)));
-    let removed = server
-        .call::<pb::MemberRemoveResponse>("/etcdserverpb.Cluster/MemberRemove", pb::MemberRemoveRequest { id: 9 });
+    let removed = server.call::<pb::MemberRemoveResponse>(
+        "/etcdserverpb.Cluster/MemberRemove",
+        pb::MemberRemoveRequest { id: 9 },
+    );
     assert_eq!(removed.await.map(drop), Err(failed(&Status::MEMBER_NOT_FOUND)));
 }
 
@@ -84,8 +93,10 @@ async fn http_endpoints_answer_etcds_tools() {
 async fn history_fills_the_quota_until_compacted_and_disarmed() {
     let settings = Settings { quota_bytes: Some(100_000), ..Settings::default() };
     let server = TestServer::configured(tests_solo::Solo::new(), None, settings);
-    let request = pb::PutRequest { key: "k".into(), value: vec![0; 10_000].into(), ..Default::default() };
-    let put = async || server.call::<pb::PutResponse>("/etcdserverpb.KV/Put", request.clone()).await;
+    let request =
+        pb::PutRequest { key: "k".into(), value: vec![0; 10_000].into(), ..Default::default() };
+    let put =
+        async || server.call::<pb::PutResponse>("/etcdserverpb.KV/Put", request.clone()).await;
     let mut revision = 0;
     while let Ok(response) = put().await {
         revision = response.header.unwrap().revision;
@@ -96,8 +107,9 @@ async fn history_fills_the_quota_until_compacted_and_disarmed() {
     server.json("/v3/kv/compaction", &format!(r#"{{"revision":{revision}}}"#)).await;
     assert_eq!(put().await, Err(failed(&Status::NO_SPACE)));
     assert_eq!(server.json("/v3/kv/deleterange", r#"{"key":"aw=="}"#).await.0, 200);
-    let (_, lines) =
-        server.json("/v3/maintenance/alarm", r#"{"action":"DEACTIVATE","memberID":1,"alarm":"NOSPACE"}"#).await;
+    let (_, lines) = server
+        .json("/v3/maintenance/alarm", r#"{"action":"DEACTIVATE","memberID":1,"alarm":"NOSPACE"}"#)
+        .await;
     assert_eq!(lines[0]["alarms"][0]["alarm"], "NOSPACE");
     put().await.unwrap();
 }

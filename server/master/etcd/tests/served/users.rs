@@ -14,7 +14,11 @@ use server_etcd::Status;
 
 use crate::client::{Failed, TestServer, failed};
 
-async fn call<R: Message + Default>(server: &TestServer, method: &str, request: impl Message) -> Result<R, Failed> {
+async fn call<R: Message + Default>(
+    server: &TestServer,
+    method: &str,
+    request: impl Message,
+) -> Result<R, Failed> {
     server.call(&format!("/etcdserverpb.Auth/{method}"), request).await
 }
 
@@ -27,7 +31,11 @@ async fn add_role(server: &TestServer, name: &str) -> Result<pb::AuthRoleAddResp
     call(server, "RoleAdd", pb::AuthRoleAddRequest { name: name.to_owned() }).await
 }
 
-async fn grant_role(server: &TestServer, user: &str, role: &str) -> Result<pb::AuthUserGrantRoleResponse, Failed> {
+async fn grant_role(
+    server: &TestServer,
+    user: &str,
+    role: &str,
+) -> Result<pb::AuthUserGrantRoleResponse, Failed> {
     let request = pb::AuthUserGrantRoleRequest { user: user.to_owned(), role: role.to_owned() };
     call(server, "UserGrantRole", request).await
 }
@@ -45,7 +53,8 @@ async fn users_have_roles_that_exist() {
     }
     assert_eq!(add_user(&server, "bob").await, Err(failed(&Status::USER_EXISTS)));
     assert_eq!(add_user(&server, "").await, Err(failed(&Status::USER_EMPTY)));
-    let list: pb::AuthUserListResponse = call(&server, "UserList", pb::AuthUserListRequest {}).await.unwrap();
+    let list: pb::AuthUserListResponse =
+        call(&server, "UserList", pb::AuthUserListRequest {}).await.unwrap();
     assert_eq!(list.users, ["alice", "bob"]);
     assert_eq!(grant_role(&server, "bob", "reader").await, Err(failed(&Status::ROLE_NOT_FOUND)));
     assert_eq!(grant_role(&server, "eve", "root").await, Err(failed(&Status::USER_NOT_FOUND)));
@@ -56,13 +65,18 @@ async fn users_have_roles_that_exist() {
     }
     assert_eq!(roles_of(&server, "bob").await.unwrap(), ["reader", "root"]);
     let _: pb::AuthRoleDeleteResponse =
-        call(&server, "RoleDelete", pb::AuthRoleDeleteRequest { role: "reader".to_owned() }).await.unwrap();
+        call(&server, "RoleDelete", pb::AuthRoleDeleteRequest { role: "reader".to_owned() })
+            .await
+            .unwrap();
     assert_eq!(roles_of(&server, "bob").await.unwrap(), ["root"]);
-    let revoke = pb::AuthUserRevokeRoleRequest { name: "bob".to_owned(), role: "reader".to_owned() };
+    let revoke =
+        pb::AuthUserRevokeRoleRequest { name: "bob".to_owned(), role: "reader".to_owned() };
     let revoked = call::<pb::AuthUserRevokeRoleResponse>(&server, "UserRevokeRole", revoke).await;
     assert_eq!(revoked.map(drop), Err(failed(&Status::ROLE_NOT_GRANTED)));
     let _: pb::AuthUserDeleteResponse =
-        call(&server, "UserDelete", pb::AuthUserDeleteRequest { name: "bob".to_owned() }).await.unwrap();
+        call(&server, "UserDelete", pb::AuthUserDeleteRequest { name: "bob".to_owned() })
+            .await
+            .unwrap();
     assert_eq!(roles_of(&server, "bob").await, Err(failed(&Status::USER_NOT_FOUND)));
 }
 
@@ -77,7 +91,9 @@ async fn roles_have_permissions() {
     };
     let grant = async |perm: Option<Permission>| {
         let request = pb::AuthRoleGrantPermissionRequest { name: "r".to_owned(), perm };
-        call::<pb::AuthRoleGrantPermissionResponse>(&server, "RoleGrantPermission", request).await.map(drop)
+        call::<pb::AuthRoleGrantPermissionResponse>(&server, "RoleGrantPermission", request)
+            .await
+            .map(drop)
     };
     grant(Some(range("b", "c"))).await.unwrap();
     grant(Some(range("a", ""))).await.unwrap();
@@ -86,7 +102,9 @@ async fn roles_have_permissions() {
     let revoke = async |key: &'static str| {
         let (role, key) = ("r".to_owned(), Bytes::from_static(key.as_bytes()));
         let request = pb::AuthRoleRevokePermissionRequest { role, key, range_end: Bytes::new() };
-        call::<pb::AuthRoleRevokePermissionResponse>(&server, "RoleRevokePermission", request).await.map(drop)
+        call::<pb::AuthRoleRevokePermissionResponse>(&server, "RoleRevokePermission", request)
+            .await
+            .map(drop)
     };
     assert_eq!(revoke("b").await, Err(failed(&Status::PERMISSION_NOT_GRANTED)));
     revoke("a").await.unwrap();
@@ -100,27 +118,34 @@ async fn users_are_not_visible_as_keys() {
     let server = TestServer::new();
     let mut watch = server.stream("/etcdserverpb.Watch/Watch").await;
     let all = Bytes::from_static(&[0]);
-    let create = pb::WatchCreateRequest { key: all.clone(), range_end: all.clone(), ..Default::default() };
+    let create =
+        pb::WatchCreateRequest { key: all.clone(), range_end: all.clone(), ..Default::default() };
     let request_union = Some(pb::watch_request::RequestUnion::CreateRequest(create));
     watch.send(pb::WatchRequest { request_union });
     assert!(watch.next::<pb::WatchResponse>().await.unwrap().created);
     add_user(&server, "alice").await.unwrap();
     let options = Some(UserAddOptions { no_password: true });
-    let request = pb::AuthUserAddRequest { name: "robot".to_owned(), options, ..Default::default() };
+    let request =
+        pb::AuthUserAddRequest { name: "robot".to_owned(), options, ..Default::default() };
     let _: pb::AuthUserAddResponse = call(&server, "UserAdd", request).await.unwrap();
     let put = pb::PutRequest { key: Bytes::from_static(b"a"), ..Default::default() };
     let _: pb::PutResponse = server.call("/etcdserverpb.KV/Put", put).await.unwrap();
     let event = watch.next::<pb::WatchResponse>().await.unwrap().events.remove(0);
     assert_eq!(event.kv.unwrap().key, "a");
-    let everything = pb::RangeRequest { key: all.clone(), range_end: all.clone(), ..Default::default() };
+    let everything =
+        pb::RangeRequest { key: all.clone(), range_end: all.clone(), ..Default::default() };
     let found: pb::RangeResponse = server.call("/etcdserverpb.KV/Range", everything).await.unwrap();
     assert_eq!(found.count, 1);
     let delete = pb::DeleteRangeRequest { key: all.clone(), range_end: all, ..Default::default() };
-    let _: pb::DeleteRangeResponse = server.call("/etcdserverpb.KV/DeleteRange", delete).await.unwrap();
-    let list: pb::AuthUserListResponse = call(&server, "UserList", pb::AuthUserListRequest {}).await.unwrap();
+    let _: pb::DeleteRangeResponse =
+        server.call("/etcdserverpb.KV/DeleteRange", delete).await.unwrap();
+    let list: pb::AuthUserListResponse =
+        call(&server, "UserList", pb::AuthUserListRequest {}).await.unwrap();
     assert_eq!(list.users, ["alice", "robot"]);
-    let parts: Vec<pb::SnapshotResponse> =
-        server.many("/etcdserverpb.Maintenance/Snapshot", pb::SnapshotRequest::default()).await.unwrap();
+    let parts: Vec<pb::SnapshotResponse> = server
+        .many("/etcdserverpb.Maintenance/Snapshot", pb::SnapshotRequest::default())
+        .await
+        .unwrap();
     let file: Vec<u8> = parts.iter().flat_map(|part| part.blob.to_vec()).collect();
     let holds = |bytes: &[u8]| file.windows(bytes.len()).any(|window| window == bytes);
     assert!(holds(b"$2a$10$") && holds(b"robot") && !holds(b"secret"));
@@ -138,7 +163,8 @@ async fn server_with_auth() -> TestServer {
     let (key, range_end) = (Bytes::from_static(b"a"), Bytes::from_static(b"b"));
     let perm = Some(Permission { perm_type: Type::Read.into(), key, range_end });
     let request = pb::AuthRoleGrantPermissionRequest { name: "reader".to_owned(), perm };
-    let _: pb::AuthRoleGrantPermissionResponse = call(&server, "RoleGrantPermission", request).await.unwrap();
+    let _: pb::AuthRoleGrantPermissionResponse =
+        call(&server, "RoleGrantPermission", request).await.unwrap();
     grant_role(&server, "root", "root").await.unwrap();
     grant_role(&server, "alice", "reader").await.unwrap();
     server
@@ -150,7 +176,9 @@ async fn enable(server: &TestServer) -> Result<(), Failed> {
 
 async fn token(server: &TestServer, name: &str, password: &str) -> Result<String, Failed> {
     let request = pb::AuthenticateRequest { name: name.to_owned(), password: password.to_owned() };
-    call::<pb::AuthenticateResponse>(server, "Authenticate", request).await.map(|answer| answer.token)
+    call::<pb::AuthenticateResponse>(server, "Authenticate", request)
+        .await
+        .map(|answer| answer.token)
 }
 
 #[tokio::test]
@@ -162,16 +190,26 @@ async fn permissions_apply_once_auth_is_enabled() {
     let key = |name: &'static str| Bytes::from_static(name.as_bytes());
     let written = pb::PutRequest { key: key("a1"), ..Default::default() };
     let read = |name: &'static str| pb::RangeRequest { key: key(name), ..Default::default() };
-    assert_eq!(server.call::<pb::PutResponse>(put, written.clone()).await.map(drop), Err(failed(&Status::USER_EMPTY)));
+    assert_eq!(
+        server.call::<pb::PutResponse>(put, written.clone()).await.map(drop),
+        Err(failed(&Status::USER_EMPTY))
+    );
     for (name, password) in [("alice", "wrong"), ("alice", ""), ("nobody", "secret")] {
-        assert_eq!(token(&server, name, password).await, Err(failed(&Status::AUTH_FAILED)), "{name} {password}");
+        assert_eq!(
+            token(&server, name, password).await,
+            Err(failed(&Status::AUTH_FAILED)),
+            "{name} {password}"
+        );
     }
     let root = server.with_token(&token(&server, "root", "secret").await.unwrap());
     let alice = server.with_token(&token(&server, "alice", "secret").await.unwrap());
     let _: pb::PutResponse = root.call(put, written.clone()).await.unwrap();
     let denied = || Err(failed(&Status::PERMISSION_DENIED));
     assert_eq!(alice.call::<pb::PutResponse>(put, written).await.map(drop), denied());
-    assert_eq!(alice.call::<pb::RangeResponse>(range, read("a1")).await.map(|found| found.count), Ok(1));
+    assert_eq!(
+        alice.call::<pb::RangeResponse>(range, read("a1")).await.map(|found| found.count),
+        Ok(1)
+    );
     assert_eq!(alice.call::<pb::RangeResponse>(range, read("b")).await.map(drop), denied());
     assert_eq!(add_user(&alice, "eve").await.map(drop), denied());
     assert_eq!(roles_of(&alice, "alice").await.unwrap(), ["reader"]);
@@ -181,12 +219,19 @@ async fn permissions_apply_once_auth_is_enabled() {
     assert_eq!(refused.map(drop), Err(failed(&Status::INVALID_AUTH_TOKEN)));
     // A certificate needs no user.
     let certified = server.certified();
-    assert_eq!(certified.call::<pb::RangeResponse>(range, read("b")).await.map(|found| found.count), Ok(0));
+    assert_eq!(
+        certified.call::<pb::RangeResponse>(range, read("b")).await.map(|found| found.count),
+        Ok(0)
+    );
     let delete = pb::AuthUserDeleteRequest { name: "root".to_owned() };
     let kept = call::<pb::AuthUserDeleteResponse>(&root, "UserDelete", delete).await;
     assert_eq!(kept.map(drop), Err(failed(&Status::INVALID_AUTH_MANAGEMENT)));
-    let _: pb::AuthDisableResponse = call(&root, "AuthDisable", pb::AuthDisableRequest {}).await.unwrap();
-    assert_eq!(server.call::<pb::RangeResponse>(range, read("b")).await.map(|found| found.count), Ok(0));
+    let _: pb::AuthDisableResponse =
+        call(&root, "AuthDisable", pb::AuthDisableRequest {}).await.unwrap();
+    assert_eq!(
+        server.call::<pb::RangeResponse>(range, read("b")).await.map(|found| found.count),
+        Ok(0)
+    );
 }
 
 #[tokio::test]
@@ -195,9 +240,14 @@ async fn stream_requests_are_checked_one_by_one() {
     enable(&server).await.unwrap();
     let alice = server.with_token(&token(&server, "alice", "secret").await.unwrap());
     let mut watch = alice.stream("/etcdserverpb.Watch/Watch").await;
-    for (name, reason) in [("a", ""), ("b", "rpc error: code = PermissionDenied desc = etcdserver: permission denied")]
-    {
-        let create = pb::WatchCreateRequest { key: Bytes::from_static(name.as_bytes()), ..Default::default() };
+    for (name, reason) in [
+        ("a", ""),
+        ("b", "rpc error: code = PermissionDenied desc = etcdserver: permission denied"),
+    ] {
+        let create = pb::WatchCreateRequest {
+            key: Bytes::from_static(name.as_bytes()),
+            ..Default::default()
+        };
         let request_union = Some(pb::watch_request::RequestUnion::CreateRequest(create));
         watch.send(pb::WatchRequest { request_union });
         let answer: pb::WatchResponse = watch.next().await.unwrap();
@@ -205,19 +255,27 @@ async fn stream_requests_are_checked_one_by_one() {
     }
     let mut renewals = server.stream("/etcdserverpb.Lease/LeaseKeepAlive").await;
     renewals.send(pb::LeaseKeepAliveRequest { id: 7 });
-    assert_eq!(renewals.next::<pb::LeaseKeepAliveResponse>().await, Err(Err(failed(&Status::USER_EMPTY))));
+    assert_eq!(
+        renewals.next::<pb::LeaseKeepAliveResponse>().await,
+        Err(Err(failed(&Status::USER_EMPTY)))
+    );
 }
 
 #[tokio::test]
 async fn a_restored_snapshot_keeps_authentication_on() {
     let server = server_with_auth().await;
     enable(&server).await.unwrap();
-    let parts: Vec<pb::SnapshotResponse> =
-        server.certified().many("/etcdserverpb.Maintenance/Snapshot", pb::SnapshotRequest::default()).await.unwrap();
+    let parts: Vec<pb::SnapshotResponse> = server
+        .certified()
+        .many("/etcdserverpb.Maintenance/Snapshot", pb::SnapshotRequest::default())
+        .await
+        .unwrap();
     let file: Vec<u8> = parts.iter().flat_map(|part| part.blob.to_vec()).collect();
-    let (_, users) = raft_backup::etcd::import(&file[..], file.len() as u64).unwrap().versions.remove(0);
+    let (_, users) =
+        raft_backup::etcd::import(&file[..], file.len() as u64).unwrap().versions.remove(0);
     let Some(Payload::Opaque(value)) = users.payload else { panic!("{users:?}") };
-    let put = Op::Put(Put { key: users.key, value: Some(value), lease: Some(0), want_previous: false });
+    let put =
+        Op::Put(Put { key: users.key, value: Some(value), lease: Some(0), want_previous: false });
     let store = tests_solo::Solo::new();
     let restore = Command::EtcdTxn(Txn { then: vec![put], ..Txn::default() });
     store.propose(vec![restore], Instant::now() + Duration::from_secs(60)).await.unwrap();

@@ -23,7 +23,8 @@ async fn put(server: &TestServer, name: &str, value: &str) {
 
 async fn delete(server: &TestServer, name: &str) {
     let request = pb::DeleteRangeRequest { key: key(name), ..Default::default() };
-    let _: pb::DeleteRangeResponse = server.call("/etcdserverpb.KV/DeleteRange", request).await.unwrap();
+    let _: pb::DeleteRangeResponse =
+        server.call("/etcdserverpb.KV/DeleteRange", request).await.unwrap();
 }
 
 async fn open(server: &TestServer) -> Stream {
@@ -45,7 +46,9 @@ fn from(start_revision: i64) -> pb::WatchCreateRequest {
 /// A response in a line.
 fn line(response: &pb::WatchResponse) -> String {
     let mut line = format!("#{}", response.watch_id);
-    for (is, word) in [(response.created, "created"), (response.canceled, "canceled"), (response.fragment, "…")] {
+    for (is, word) in
+        [(response.created, "created"), (response.canceled, "canceled"), (response.fragment, "…")]
+    {
         if is {
             line += &format!(" {word}");
         }
@@ -79,7 +82,10 @@ async fn events(stream: &mut Stream, count: usize) -> String {
     while all.len() < count {
         let response: pb::WatchResponse = stream.next().await.expect("a response");
         for event in response.events {
-            all.push(line(&pb::WatchResponse { events: vec![event], ..Default::default() })[3..].to_owned());
+            all.push(
+                line(&pb::WatchResponse { events: vec![event], ..Default::default() })[3..]
+                    .to_owned(),
+            );
         }
     }
     all.join(" ")
@@ -101,28 +107,39 @@ async fn watch_reports_later_events() {
 #[tokio::test]
 async fn large_revision_comes_whole_or_cancels_the_watch() {
     // With their values the events of all keys take 11 MB or 50 MB, and this master allows 32 MiB.
-    for (value_bytes, prev_kv, fits) in [(1000, true, true), (5000, true, false), (5000, false, true)] {
+    for (value_bytes, prev_kv, fits) in
+        [(1000, true, true), (5000, true, false), (5000, false, true)]
+    {
         let store = Solo::new();
         let deadline = Instant::now() + Duration::from_secs(600);
-        store.propose(vec![ClusterSetting::VoterMemory.command(256 << 20)], deadline).await.unwrap();
+        store
+            .propose(vec![ClusterSetting::VoterMemory.command(256 << 20)], deadline)
+            .await
+            .unwrap();
         let server = TestServer::over(store, None);
         for number in 0..4500 {
             put(&server, &format!("k{number:04}"), &"v".repeat(value_bytes)).await;
         }
-        let ranges = [("k", "l", 4500), ("k0000", "", 1), ("k4499", "", 1), ("k1900", "k2100", 200)];
+        let ranges =
+            [("k", "l", 4500), ("k0000", "", 1), ("k4499", "", 1), ("k1900", "k2100", 200)];
         let watch = async |start_revision| {
             let mut streams = Vec::new();
             for (first, end, count) in ranges {
                 let mut stream = open(&server).await;
-                create(&stream, pb::WatchCreateRequest { start_revision, prev_kv, ..of(first, end) });
+                create(
+                    &stream,
+                    pb::WatchCreateRequest { start_revision, prev_kv, ..of(first, end) },
+                );
                 assert_eq!(next(&mut stream).await, "#0 created");
                 streams.push((stream, first, count));
             }
             streams
         };
         let synced = watch(0).await;
-        let request = pb::DeleteRangeRequest { key: key("k"), range_end: key("l"), ..Default::default() };
-        let _: pb::DeleteRangeResponse = server.call("/etcdserverpb.KV/DeleteRange", request).await.unwrap();
+        let request =
+            pb::DeleteRangeRequest { key: key("k"), range_end: key("l"), ..Default::default() };
+        let _: pb::DeleteRangeResponse =
+            server.call("/etcdserverpb.KV/DeleteRange", request).await.unwrap();
 
         for (mut stream, first, count) in synced.into_iter().chain(watch(4502).await) {
             let response: pb::WatchResponse = stream.next().await.expect("a response");
@@ -157,7 +174,9 @@ async fn watch_from_the_first_revision_of_an_empty_store_waits() {
     create(&stream, from(1));
     assert_eq!(next(&mut stream).await, "#0 created");
     // Is answered once the watch has caught up.
-    stream.send(pb::WatchRequest { request_union: Some(RequestUnion::ProgressRequest(Default::default())) });
+    stream.send(pb::WatchRequest {
+        request_union: Some(RequestUnion::ProgressRequest(Default::default())),
+    });
     assert_eq!(next(&mut stream).await, "#-1");
     put(&server, "a", "1").await;
     assert_eq!(next(&mut stream).await, "#0 a=1@2");
@@ -167,8 +186,18 @@ async fn watch_from_the_first_revision_of_an_empty_store_waits() {
 async fn watches_of_a_stream_have_their_own_filters() {
     let server = TestServer::new();
     let mut stream = open(&server).await;
-    create(&stream, pb::WatchCreateRequest { filters: vec![FilterType::Noput.into()], ..of("a", "b") });
-    create(&stream, pb::WatchCreateRequest { filters: vec![FilterType::Nodelete.into()], watch_id: 5, ..of("a", "c") });
+    create(
+        &stream,
+        pb::WatchCreateRequest { filters: vec![FilterType::Noput.into()], ..of("a", "b") },
+    );
+    create(
+        &stream,
+        pb::WatchCreateRequest {
+            filters: vec![FilterType::Nodelete.into()],
+            watch_id: 5,
+            ..of("a", "c")
+        },
+    );
     create(&stream, of("a", "\0"));
     create(&stream, pb::WatchCreateRequest { watch_id: 5, ..of("a", "") });
     create(&stream, of("b", "a"));
@@ -176,9 +205,15 @@ async fn watches_of_a_stream_have_their_own_filters() {
     assert_eq!(next(&mut stream).await, "#0 created");
     assert_eq!(next(&mut stream).await, "#5 created");
     assert_eq!(next(&mut stream).await, "#1 created");
-    assert_eq!(next(&mut stream).await, "#-1 created canceledmvcc: duplicate watch ID provided on the WatchStream");
+    assert_eq!(
+        next(&mut stream).await,
+        "#-1 created canceledmvcc: duplicate watch ID provided on the WatchStream"
+    );
     assert_eq!(next(&mut stream).await, "#-1 created canceledmvcc: watcher range is empty");
-    assert_eq!(next(&mut stream).await, "#-1 created canceledetcdserver: mvcc: required revision has been compacted");
+    assert_eq!(
+        next(&mut stream).await,
+        "#-1 created canceledetcdserver: mvcc: required revision has been compacted"
+    );
     put(&server, "ab", "1").await;
     delete(&server, "ab").await;
     put(&server, "x", "1").await;
@@ -240,7 +275,9 @@ async fn progress_follows_the_events_that_it_covers() {
     for _ in 0..50 {
         put(&server, "a", "x").await;
     }
-    stream.send(pb::WatchRequest { request_union: Some(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})) });
+    stream.send(pb::WatchRequest {
+        request_union: Some(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})),
+    });
     let mut highest = 0;
     loop {
         let response: pb::WatchResponse = stream.next().await.unwrap();
@@ -249,7 +286,12 @@ async fn progress_follows_the_events_that_it_covers() {
             assert!(revision >= highest, "progress {revision} after events of {highest}");
             break;
         }
-        highest = response.events.iter().map(|event| event.kv.as_ref().unwrap().mod_revision).max().unwrap_or(highest);
+        highest = response
+            .events
+            .iter()
+            .map(|event| event.kv.as_ref().unwrap().mod_revision)
+            .max()
+            .unwrap_or(highest);
     }
 }
 
@@ -321,12 +363,14 @@ async fn slow_reader_misses_nothing_and_delays_nobody() {
         assert_eq!(response.events.len(), 1);
     }
     let (_, metrics) = server.page("/metrics").await;
-    let lag = metrics.lines().find_map(|line| line.strip_prefix("trireme_etcd_watch_lag_revisions "));
+    let lag =
+        metrics.lines().find_map(|line| line.strip_prefix("trireme_etcd_watch_lag_revisions "));
     assert!(lag.is_some_and(|lag| lag.parse::<u64>().unwrap() > 0), "{metrics}");
     let mut revisions = Vec::new();
     while revisions.len() < 100 {
         let response: pb::WatchResponse = slow.next().await.unwrap();
-        revisions.extend(response.events.iter().map(|event| event.kv.as_ref().unwrap().mod_revision));
+        revisions
+            .extend(response.events.iter().map(|event| event.kv.as_ref().unwrap().mod_revision));
     }
     assert_eq!(revisions, (2..102).collect::<Vec<i64>>());
     put(&server, "b", "last").await;
@@ -364,7 +408,9 @@ async fn progress_is_never_below_the_start() {
     let server = TestServer::new();
     let mut stream = open(&server).await;
     create(&stream, pb::WatchCreateRequest { start_revision: 4, ..of("quiet", "") });
-    stream.send(pb::WatchRequest { request_union: Some(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})) });
+    stream.send(pb::WatchRequest {
+        request_union: Some(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})),
+    });
     assert!(stream.next::<pb::WatchResponse>().await.unwrap().created);
     for _ in 2..=4 {
         put(&server, "other", "").await;

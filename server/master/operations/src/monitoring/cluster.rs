@@ -87,12 +87,17 @@ pub(super) async fn serve(
     Query(asked): Query<ClusterQuery>,
 ) -> Json<ClusterReport> {
     let status = master.node.status().borrow().clone();
-    let mut members = join_all(status.members.into_iter().map(|member| report_of(&master, member, &asked))).await;
+    let mut members =
+        join_all(status.members.into_iter().map(|member| report_of(&master, member, &asked))).await;
     // Last, because the wait for silent members may have shown that there is no quorum.
     if let Some(own) = members.iter_mut().find(|member| member.id == status.id) {
         own.report = Some(master.report());
     }
-    Json(ClusterReport { asked: master.node.id(), at_ms: trireme_process::clock::now_us() / 1000, members })
+    Json(ClusterReport {
+        asked: master.node.id(),
+        at_ms: trireme_process::clock::now_us() / 1000,
+        members,
+    })
 }
 
 async fn report_of(master: &MasterStatus, member: Member, asked: &ClusterQuery) -> MemberReport {
@@ -124,12 +129,17 @@ pub(super) async fn ask(
         let report: MasterReport = get(&client, report::PATH).await?;
         let answer = match asked.history_after_ms {
             None => None,
-            Some(after) => Some(get::<HistoryReport>(&client, &format!("{}?afterMs={after}", history::PATH)).await?),
+            Some(after) => Some(
+                get::<HistoryReport>(&client, &format!("{}?afterMs={after}", history::PATH))
+                    .await?,
+            ),
         };
         Ok::<_, api_kube::Error>((report, answer))
     };
     match tokio::time::timeout(ANSWER_LIMIT, asking).await {
-        Ok(Err(api_kube::Error::Refused { reason, message, .. })) if reason == super::waiting::NO_DATA => {
+        Ok(Err(api_kube::Error::Refused { reason, message, .. }))
+            if reason == super::waiting::NO_DATA =>
+        {
             member.set_lacks_data(message)
         }
         Ok(Ok((report, answer))) => (member.report, member.history) = (Some(report), answer),

@@ -61,7 +61,11 @@ pub fn differences(cluster: &ClusterReport) -> Vec<SettingDifference> {
 }
 
 /// Puts the digests into this master's report. Returns the task that compares them with the others', for the log and a metric.
-pub fn start(master: Arc<MasterStatus>, mut given: Vec<GivenSetting>, digests: Digests) -> BoxFuture<'static, ()> {
+pub fn start(
+    master: Arc<MasterStatus>,
+    mut given: Vec<GivenSetting>,
+    digests: Digests,
+) -> BoxFuture<'static, ()> {
     *master.settings.lock() = digests;
     report(&master, &[]);
     given.retain(|setting| setting.is_reloaded);
@@ -72,11 +76,15 @@ pub fn start(master: Arc<MasterStatus>, mut given: Vec<GivenSetting>, digests: D
             if !given.is_empty() {
                 let reloaded = given.clone();
                 let keyring = master.keyring.clone();
-                let digests = tokio::task::spawn_blocking(move || settings::digests(&reloaded, &keyring)).await;
+                let digests =
+                    tokio::task::spawn_blocking(move || settings::digests(&reloaded, &keyring))
+                        .await;
                 master.settings.lock().extend(digests.unwrap_or_default());
             }
 
-            let found = differences(&cluster::serve(State(master.clone()), Query(ClusterQuery::default())).await.0);
+            let found = differences(
+                &cluster::serve(State(master.clone()), Query(ClusterQuery::default())).await.0,
+            );
             if found != known {
                 report(&master, &found);
                 known = found;

@@ -100,7 +100,10 @@ impl History {
 
     pub(super) fn change(&self, change: LeaderChange) {
         let changes = &mut self.inner.lock().changes;
-        if changes.back().is_some_and(|last| (last.term, last.leader) == (change.term, change.leader)) {
+        if changes
+            .back()
+            .is_some_and(|last| (last.term, last.leader) == (change.term, change.leader))
+        {
             return;
         }
         changes.push_back(change);
@@ -119,8 +122,18 @@ impl History {
         let inner = self.inner.lock();
         HistoryReport {
             id,
-            samples: inner.samples.iter().filter(|sample| sample.at_ms > after_ms).cloned().collect(),
-            changes: inner.changes.iter().filter(|change| change.at_ms > after_ms).copied().collect(),
+            samples: inner
+                .samples
+                .iter()
+                .filter(|sample| sample.at_ms > after_ms)
+                .cloned()
+                .collect(),
+            changes: inner
+                .changes
+                .iter()
+                .filter(|change| change.at_ms > after_ms)
+                .copied()
+                .collect(),
         }
     }
 }

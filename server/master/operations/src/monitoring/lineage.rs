@@ -38,7 +38,12 @@ fn own_report(node: &Node) -> Result<LineageReport, Status> {
             let ancestors = lineage.ancestors.iter().map(ToString::to_string).collect();
             // Every restore raises the revision, also one from a backup without a lineage.
             let founded = lineage.ancestors.is_empty() && snapshot.revision() < REVISION_BUMP;
-            Ok(LineageReport { id: Some(lineage.id.to_string()), ancestors, founded, ready: status.ready })
+            Ok(LineageReport {
+                id: Some(lineage.id.to_string()),
+                ancestors,
+                founded,
+                ready: status.ready,
+            })
         }
         None if status.leads || metadata.record::<LineageRecord>().is_some() => {
             Err(Status::unavailable("this cluster has not stored its lineage yet"))
@@ -51,24 +56,41 @@ async fn serve(State(master): State<Arc<MasterStatus>>) -> Result<Json<LineageRe
     own_report(&master.node).map(Json)
 }
 
-async fn receive(State(master): State<Arc<MasterStatus>>, request: Request) -> Result<Json<bool>, Status> {
-    let sender = request.extensions().get::<Identity>().cloned().ok_or_else(Status::unauthorized)?;
+async fn receive(
+    State(master): State<Arc<MasterStatus>>,
+    request: Request,
+) -> Result<Json<bool>, Status> {
+    let sender =
+        request.extensions().get::<Identity>().cloned().ok_or_else(Status::unauthorized)?;
     if sender.node().is_none() && !sender.is_in(MASTERS_GROUP) {
-        return Err(Status::not_authorized("only nodes and masters may report another cluster".to_owned()));
+        return Err(Status::not_authorized(
+            "only nodes and masters may report another cluster".to_owned(),
+        ));
     }
 
-    let body = tokio::time::timeout(BODY_LIMIT, axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX)).await;
+    let body =
+        tokio::time::timeout(BODY_LIMIT, axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX))
+            .await;
     let body = body.map_err(|_| Status::timeout("timed out reading the request body"))?;
     let body = body.map_err(|_| Status::too_large(BODY_BYTES_MAX))?;
-    let other = api_json::from_slice(&body).map_err(|error| Status::bad_request(error.to_string()))?;
-    Ok(Json(master.other_clusters.record(&own_report(&master.node)?, &other, &sender.user, Instant::now())))
+    let other =
+        api_json::from_slice(&body).map_err(|error| Status::bad_request(error.to_string()))?;
+    Ok(Json(master.other_clusters.record(
+        &own_report(&master.node)?,
+        &other,
+        &sender.user,
+        Instant::now(),
+    )))
 }
 
 /// While this master leads, looks for other clusters at its members' addresses. A restore in place or a recovery puts one there.
 pub async fn search(master: Arc<MasterStatus>) {
     let mut status = master.node.status();
     while let Ok(now) = status.wait_for(|status| status.leads).await.map(|status| status.clone()) {
-        let others = now.members.iter().filter(|member| member.id != now.id && !member.api_address.is_empty());
+        let others = now
+            .members
+            .iter()
+            .filter(|member| member.id != now.id && !member.api_address.is_empty());
         let comparisons = join_all(others.map(|member| compare(&master, &member.api_address)));
         // Members that do not answer have alerts of their own.
         let _ = tokio::time::timeout(SEARCH_INTERVAL, comparisons).await;

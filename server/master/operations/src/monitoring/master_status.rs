@@ -108,7 +108,11 @@ impl MasterStatus {
         let help = "1 for each setting of the cluster on which masters disagree";
         registry.register("trireme_setting_differs", help, differing_settings.clone());
         let history = Arc::new(History::default());
-        tokio::spawn(sampler::run(Arc::downgrade(&node), Arc::downgrade(&requests), Arc::downgrade(&history)));
+        tokio::spawn(sampler::run(
+            Arc::downgrade(&node),
+            Arc::downgrade(&requests),
+            Arc::downgrade(&history),
+        ));
         tokio::spawn(sampler::follow(node.status(), Arc::downgrade(&history)));
         let (begun, clients, identity) = (Instant::now(), Mutex::default(), Mutex::new(identity));
         Arc::new(Self {
@@ -198,7 +202,8 @@ impl MasterStatus {
             return Ok(client.clone());
         }
         let MasterIdentity { ca_pem, pair } = self.identity.lock().clone();
-        let options = api_kube::Options::new(vec![address.to_owned()], ca_pem, pair.cert_pem, pair.key_pem);
+        let options =
+            api_kube::Options::new(vec![address.to_owned()], ca_pem, pair.cert_pem, pair.key_pem);
         let client = Client::new(options)?;
         clients.push((address.to_owned(), client.clone()));
         Ok(client)

@@ -86,8 +86,7 @@ impl MemoryPools {
     /// The name of the metric whose label `client` names the cause of a shortage.
     pub const SHORTAGE_METRIC: &str = "trireme_memory_shortage_client_bytes";
     /// Its description.
-    pub const SHORTAGE_HELP: &str =
-        "Memory of the client that held most, for five minutes after a refusal or a closed connection";
+    pub const SHORTAGE_HELP: &str = "Memory of the client that held most, for five minutes after a refusal or a closed connection";
 
     /// Sizes the pools for as long as it runs. It also keeps the limit in the member's metrics, from where the leader gets it.
     pub async fn guard(self, shares_machine: bool) {
@@ -98,7 +97,8 @@ impl MemoryPools {
         loop {
             if limit_read_at.is_none_or(|at| at.elapsed() >= READ_LIMIT_EVERY) {
                 limit_read_at = Some(Instant::now());
-                let limit = if shares_machine { share.update(&self.node) } else { memory_limit_bytes() };
+                let limit =
+                    if shares_machine { share.update(&self.node) } else { memory_limit_bytes() };
                 if let Some(bytes) = limit {
                     self.node.metrics().memory_limit_bytes.store(bytes, Relaxed);
                 }
@@ -112,7 +112,8 @@ impl MemoryPools {
                 }
                 is_under_pressure = self.resize(heap, is_under_pressure, &mut recent);
                 let free = heap_threshold(self.limit(), false).saturating_sub(heap);
-                pause = pause.min(Duration::from_millis(PAUSE_MIN_MS.max(free / GROWTH_BYTES_PER_MS)));
+                pause =
+                    pause.min(Duration::from_millis(PAUSE_MIN_MS.max(free / GROWTH_BYTES_PER_MS)));
             }
             tokio::time::sleep(pause).await;
         }
@@ -123,7 +124,12 @@ impl MemoryPools {
     }
 
     /// Returns whether the heap is under pressure.
-    fn resize(&self, heap_bytes: u64, was_under_pressure: bool, recent: &mut RecentCapacity) -> bool {
+    fn resize(
+        &self,
+        heap_bytes: u64,
+        was_under_pressure: bool,
+        recent: &mut RecentCapacity,
+    ) -> bool {
         let limit_bytes = self.limit();
         let is_under_pressure = heap_bytes > heap_threshold(limit_bytes, was_under_pressure);
         match (was_under_pressure, is_under_pressure) {
@@ -163,8 +169,10 @@ impl MemoryPools {
     fn request_pool(&self, heap_bytes: u64) -> PoolSize {
         let budget = default_budget(self.limit());
         let nominal = budget / 8 * 5;
-        let lent =
-            self.node.memory_usage().map_or(0, |store| budget.min(store.budget_bytes).saturating_sub(store.used_bytes));
+        let lent = self
+            .node
+            .memory_usage()
+            .map_or(0, |store| budget.min(store.budget_bytes).saturating_sub(store.used_bytes));
         let open = self.requests.open_bytes() as u64;
         // Requests reserve for their peak, so only about half of that is in the heap yet.
         let resident = open.midpoint(self.requests.used_bytes() as u64);
@@ -180,7 +188,10 @@ impl MemoryPools {
     /// The label, escaped, and the value of the metric of shortages. Without one they are empty and zero.
     pub fn shortage(&self) -> (String, u64) {
         let Some(shortage) = self.requests.shortage() else { return (String::new(), 0) };
-        (shortage.client.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n"), shortage.bytes as u64)
+        (
+            shortage.client.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n"),
+            shortage.bytes as u64,
+        )
     }
 
     /// The rows of the metric.
@@ -188,16 +199,31 @@ impl MemoryPools {
         let store = self.node.memory_usage();
         let row = |name, used_bytes, capacity_bytes| PoolUsage { name, used_bytes, capacity_bytes };
         [
-            row("store", store.map_or(0, |store| store.used_bytes), store.map_or(0, |store| store.budget_bytes)),
-            row("cache", self.api.as_ref().map_or(0, |api| api.cache.used_bytes() as u64), self.cache_bytes()),
-            row("requests", self.requests.used_bytes() as u64, self.requests.capacity_bytes() as u64),
+            row(
+                "store",
+                store.map_or(0, |store| store.used_bytes),
+                store.map_or(0, |store| store.budget_bytes),
+            ),
+            row(
+                "cache",
+                self.api.as_ref().map_or(0, |api| api.cache.used_bytes() as u64),
+                self.cache_bytes(),
+            ),
+            row(
+                "requests",
+                self.requests.used_bytes() as u64,
+                self.requests.capacity_bytes() as u64,
+            ),
             row("heap", heap::resident_bytes().unwrap_or(0), heap_threshold(self.limit(), false)),
         ]
     }
 
     /// 10 % of the memory beyond the base, where the store has 40 %. A lower budget says that less memory is free, and lowers this too.
     fn cache_bytes(&self) -> u64 {
-        let by_budget = self.node.memory_usage().map_or(u64::MAX, |store| CACHE_BYTES_MIN.max(store.budget_bytes / 4));
+        let by_budget = self
+            .node
+            .memory_usage()
+            .map_or(u64::MAX, |store| CACHE_BYTES_MIN.max(store.budget_bytes / 4));
         by_budget.min(default_budget(self.limit()) / 4)
     }
 }
@@ -216,10 +242,18 @@ mod tests {
         use HeapLevel::{Critical, High, Normal};
         let start = Instant::now();
         let mut recent = RecentCapacity::default();
-        for (second, capacity, heap, expected) in
-            [(0, 90, Normal, 90), (5, 20, High, 90), (6, 10, Critical, 10), (8, 10, High, 90), (31, 15, High, 20)]
-        {
-            assert_eq!(recent.lasting(start + Duration::from_secs(second), capacity, heap), expected, "at {second} s");
+        for (second, capacity, heap, expected) in [
+            (0, 90, Normal, 90),
+            (5, 20, High, 90),
+            (6, 10, Critical, 10),
+            (8, 10, High, 90),
+            (31, 15, High, 20),
+        ] {
+            assert_eq!(
+                recent.lasting(start + Duration::from_secs(second), capacity, heap),
+                expected,
+                "at {second} s"
+            );
         }
     }
 }

@@ -25,13 +25,18 @@ impl MemoryShare {
         let status = node.status().borrow().clone();
         let share_bytes = share_bytes(status.members.len().max(1) as u64)?;
         let recorded = node.snapshot().cluster_metadata().setting(ClusterSetting::VoterMemory);
-        let former_bytes = recorded.into_iter().chain(self.claimed_bytes).fold(memory_limit_bytes()?, u64::min);
+        let former_bytes =
+            recorded.into_iter().chain(self.claimed_bytes).fold(memory_limit_bytes()?, u64::min);
         // A master that is behind does not know the store's size.
         let is_current = status.ready && !status.is_catching_up;
-        let store_bytes = if is_current { node.memory_usage().map(|usage| usage.used_bytes) } else { None };
+        let store_bytes =
+            if is_current { node.memory_usage().map(|usage| usage.used_bytes) } else { None };
 
         let claimed_bytes = claim(share_bytes, former_bytes, store_bytes);
-        if store_bytes.is_some() && claimed_bytes > share_bytes && !std::mem::replace(&mut self.has_warned, true) {
+        if store_bytes.is_some()
+            && claimed_bytes > share_bytes
+            && !std::mem::replace(&mut self.has_warned, true)
+        {
             tracing::warn!(
                 store_bytes,
                 share_bytes,
@@ -52,7 +57,8 @@ impl MemoryShare {
 }
 
 fn claim(share_bytes: u64, former_bytes: u64, store_bytes: Option<u64>) -> u64 {
-    let fits = store_bytes.is_some_and(|bytes| bytes <= default_budget(share_bytes) / 100 * FITTING_PERCENT);
+    let fits = store_bytes
+        .is_some_and(|bytes| bytes <= default_budget(share_bytes) / 100 * FITTING_PERCENT);
     if fits { share_bytes } else { share_bytes.max(former_bytes) }
 }
 
@@ -69,7 +75,11 @@ mod tests {
             ("a store that has filled its share", 1024, Some(390), 1024),
             ("more memory", 512, Some(390), 1024),
         ] {
-            assert_eq!(claim(1 << 30, former_mib << 20, store_mib.map(|mib| mib << 20)) >> 20, expected_mib, "{what}");
+            assert_eq!(
+                claim(1 << 30, former_mib << 20, store_mib.map(|mib| mib << 20)) >> 20,
+                expected_mib,
+                "{what}"
+            );
         }
     }
 }

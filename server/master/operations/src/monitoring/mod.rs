@@ -56,7 +56,9 @@ pub fn health_router(store: Arc<dyn Store>) -> Router {
 async fn metrics(State(master): State<Arc<MasterStatus>>) -> Response {
     // Counting a large store by namespace takes too long for a thread that serves requests.
     let page = tokio::task::spawn_blocking(move || encode(&master.registry)).await;
-    page.unwrap_or_else(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response())
+    page.unwrap_or_else(|error| {
+        (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response()
+    })
 }
 
 /// Serves this member's history.

@@ -43,16 +43,30 @@ pub(super) struct OtherClusters(Mutex<BTreeMap<ClusterRelation, (String, Instant
 
 impl OtherClusters {
     /// Records a report if it is of another cluster, and returns whether it is.
-    pub(super) fn record(&self, own: &LineageReport, other: &LineageReport, source: &str, now: Instant) -> bool {
+    pub(super) fn record(
+        &self,
+        own: &LineageReport,
+        other: &LineageReport,
+        source: &str,
+        now: Instant,
+    ) -> bool {
         let relation = match (&own.id, &other.id) {
-            (Some(own_id), Some(_)) if other.ancestors.contains(own_id) => ClusterRelation::Successor,
-            (Some(_), Some(other_id)) if own.ancestors.contains(other_id) => ClusterRelation::Ancestor,
+            (Some(own_id), Some(_)) if other.ancestors.contains(own_id) => {
+                ClusterRelation::Successor
+            }
+            (Some(_), Some(other_id)) if own.ancestors.contains(other_id) => {
+                ClusterRelation::Ancestor
+            }
             (Some(own_id), Some(other_id)) if own_id != other_id => ClusterRelation::Other,
             _ => return false,
         };
         let earlier = self.0.lock().insert(relation, (source.to_owned(), now));
         if earlier.is_none_or(|(_, heard)| now >= heard + REMEMBER_FOR) {
-            tracing::warn!(?relation, source, "another cluster has this cluster's CA: see docs/operate/lineage.md");
+            tracing::warn!(
+                ?relation,
+                source,
+                "another cluster has this cluster's CA: see docs/operate/lineage.md"
+            );
         }
         true
     }
@@ -60,7 +74,12 @@ impl OtherClusters {
     pub(super) fn recent(&self, now: Instant) -> Vec<OtherCluster> {
         let all = self.0.lock();
         let recent = all.iter().filter(|(_, (_, heard))| now < *heard + REMEMBER_FOR);
-        recent.map(|(relation, (source, _))| OtherCluster { relation: *relation, source: source.clone() }).collect()
+        recent
+            .map(|(relation, (source, _))| OtherCluster {
+                relation: *relation,
+                source: source.clone(),
+            })
+            .collect()
     }
 }
 
@@ -68,14 +87,16 @@ impl Collector for OtherClusters {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let recent = self.recent(Instant::now());
         let help = "Whether another cluster with this CA was reported in the last five minutes";
-        let mut family = encoder.encode_descriptor("trireme_other_cluster", help, None, MetricType::Gauge)?;
+        let mut family =
+            encoder.encode_descriptor("trireme_other_cluster", help, None, MetricType::Gauge)?;
         for (relation, label) in [
             (ClusterRelation::Successor, "successor"),
             (ClusterRelation::Ancestor, "ancestor"),
             (ClusterRelation::Other, "other"),
         ] {
             let is_reported = recent.iter().any(|other| other.relation == relation);
-            ConstGauge::new(u64::from(is_reported)).encode(family.encode_family(&[("relation", label)])?)?;
+            ConstGauge::new(u64::from(is_reported))
+                .encode(family.encode_family(&[("relation", label)])?)?;
         }
         Ok(())
     }
@@ -100,7 +121,11 @@ mod tests {
         ] {
             let news = OtherClusters::default();
             let now = Instant::now();
-            assert_eq!(news.record(&report("ba"), &report(other), "n1", now), expected.is_some(), "{other}");
+            assert_eq!(
+                news.record(&report("ba"), &report(other), "n1", now),
+                expected.is_some(),
+                "{other}"
+            );
             assert_eq!(news.recent(now).pop().map(|other| other.relation), expected, "{other}");
             assert_eq!(news.recent(now + REMEMBER_FOR), []);
         }

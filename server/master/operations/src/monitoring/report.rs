@@ -156,6 +156,11 @@ pub struct QueueReport {
 pub async fn fetch(address: SocketAddr, ca: &Path, stem: &Path) -> Result<MasterReport> {
     let ca_pem = trireme_pki::read_file(ca)?;
     let pair = CertifiedKey::read(stem)?;
-    let client = Client::new(api_kube::Options::new(vec![address.to_string()], ca_pem, pair.cert_pem, pair.key_pem))?;
+    let client = Client::new(api_kube::Options::new(
+        vec![address.to_string()],
+        ca_pem,
+        pair.cert_pem,
+        pair.key_pem,
+    ))?;
     Ok(api_json::from_value(client.get(PATH).await?)?)
 }

@@ -18,13 +18,18 @@ fn now_ms() -> i64 {
 }
 
 /// Takes samples for as long as all three exist.
-pub(super) async fn run(node: Weak<Node>, requests: Weak<api_rest::Metrics>, history: Weak<History>) {
+pub(super) async fn run(
+    node: Weak<Node>,
+    requests: Weak<api_rest::Metrics>,
+    history: Weak<History>,
+) {
     let mut ticks = tokio::time::interval(EVERY);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut before: Option<(Instant, Counters)> = None;
     loop {
         ticks.tick().await;
-        let (Some(node), Some(requests), Some(history)) = (node.upgrade(), requests.upgrade(), history.upgrade())
+        let (Some(node), Some(requests), Some(history)) =
+            (node.upgrade(), requests.upgrade(), history.upgrade())
         else {
             return;
         };
@@ -80,9 +85,16 @@ impl Counters {
     }
 }
 
-fn sample(node: &Node, requests: &api_rest::Metrics, took: Duration, before: &Counters, after: &Counters) -> Sample {
+fn sample(
+    node: &Node,
+    requests: &api_rest::Metrics,
+    took: Duration,
+    before: &Counters,
+    after: &Counters,
+) -> Sample {
     let (progress, status) = (node.raft_status(), node.status().borrow().clone());
-    let per_second = |before: u64, after: u64| after.saturating_sub(before) as f64 / took.as_secs_f64();
+    let per_second =
+        |before: u64, after: u64| after.saturating_sub(before) as f64 / took.as_secs_f64();
     Sample {
         at_ms: now_ms(),
         term: progress.term,
@@ -106,8 +118,11 @@ fn sample(node: &Node, requests: &api_rest::Metrics, took: Duration, before: &Co
 
 /// A quantile of what a histogram counted between two moments; 0 when it counted nothing.
 fn quantile(before: &[(u64, u64)], after: &[(u64, u64)], share: f64) -> u64 {
-    let new: Vec<(u64, u64)> =
-        before.iter().zip(after).map(|((_, before), (bound, after))| (*bound, after.saturating_sub(*before))).collect();
+    let new: Vec<(u64, u64)> = before
+        .iter()
+        .zip(after)
+        .map(|((_, before), (bound, after))| (*bound, after.saturating_sub(*before)))
+        .collect();
     let total: u64 = new.iter().map(|(_, count)| count).sum();
     let wanted = (total as f64 * share).ceil() as u64;
     let mut seen = 0;
@@ -126,8 +141,13 @@ mod tests {
     #[test]
     fn quantiles_are_of_what_was_counted_in_between() {
         let check = |before: [u64; 3], after: [u64; 3], share: f64, expected: u64| {
-            let with_bounds = |counts: [u64; 3]| [1, 2, 4].into_iter().zip(counts).collect::<Vec<_>>();
-            assert_eq!(quantile(&with_bounds(before), &with_bounds(after), share), expected, "{before:?} {after:?}");
+            let with_bounds =
+                |counts: [u64; 3]| [1, 2, 4].into_iter().zip(counts).collect::<Vec<_>>();
+            assert_eq!(
+                quantile(&with_bounds(before), &with_bounds(after), share),
+                expected,
+                "{before:?} {after:?}"
+            );
         };
         check([5, 0, 0], [5, 0, 0], 0.5, 0);
         check([5, 0, 0], [6, 0, 0], 0.5, 1);

@@ -33,7 +33,8 @@ impl StoreUsage {
         if self.valid_until.is_none_or(|until| started >= until) {
             let mut sizes = BTreeMap::<_, u64>::new();
             for entry in snapshot.range(b"", None) {
-                *sizes.entry(group(&entry.key, entry.spliced().is_some())).or_default() += entry_bytes(entry);
+                *sizes.entry(group(&entry.key, entry.spliced().is_some())).or_default() +=
+                    entry_bytes(entry);
             }
             let mut sizes = Vec::from_iter(sizes);
             sizes.sort_by_key(|(_, bytes)| Reverse(*bytes));
@@ -62,10 +63,13 @@ fn group(key: &[u8], is_object: bool) -> [&[u8]; 3] {
 
 fn labels(group: [&[u8]; 3]) -> Labels {
     // The encoder does not escape values.
-    let safe = |byte: &u8| if byte.is_ascii_alphanumeric() || b"-./:".contains(byte) { char::from(*byte) } else { '_' };
+    let safe = |byte: &u8| {
+        if byte.is_ascii_alphanumeric() || b"-./:".contains(byte) { char::from(*byte) } else { '_' }
+    };
     let [group, resource, namespace] =
         group.map(|part| part.iter().take(LABEL_BYTES_MAX).map(safe).collect::<String>());
-    let resource = if matches!(&*group, "" | "core") { resource } else { format!("{resource}.{group}") };
+    let resource =
+        if matches!(&*group, "" | "core") { resource } else { format!("{resource}.{group}") };
     [("resource", resource), ("namespace", namespace)]
 }
 
@@ -83,7 +87,11 @@ mod tests {
             ("/a\"\n/b/c", false, ["/a__/", ""]),
             ("plain", false, ["", ""]),
         ] {
-            assert_eq!(labels(group(key.as_bytes(), is_object)).map(|(_, value)| value), expected, "{key}");
+            assert_eq!(
+                labels(group(key.as_bytes(), is_object)).map(|(_, value)| value),
+                expected,
+                "{key}"
+            );
         }
     }
 }

@@ -44,7 +44,10 @@ pub fn router(master: WaitingMaster) -> Router {
 }
 
 async fn refuse(request: Request) -> Response {
-    unavailable("this master has no usable data, and waits for the others; see `trireme doctor`", &request)
+    unavailable(
+        "this master has no usable data, and waits for the others; see `trireme doctor`",
+        &request,
+    )
 }
 
 /// An error, so that a master of an earlier release does not count this one as running.
@@ -54,7 +57,8 @@ async fn master_report(State(master): State<Arc<WaitingMaster>>) -> (StatusCode,
 }
 
 async fn cluster_report(State(master): State<Arc<WaitingMaster>>) -> Json<ClusterReport> {
-    let members = join_all(master.members.iter().cloned().map(|member| report_of(&master, member))).await;
+    let members =
+        join_all(master.members.iter().cloned().map(|member| report_of(&master, member))).await;
     Json(ClusterReport { asked: 0, at_ms: trireme_process::clock::now_us() / 1000, members })
 }
 
@@ -64,6 +68,11 @@ async fn report_of(master: &WaitingMaster, mut member: MemberReport) -> MemberRe
         return member;
     }
     let MasterIdentity { ca_pem, pair } = master.identity.clone();
-    let client = Client::new(Options::new(vec![member.api_address.clone()], ca_pem, pair.cert_pem, pair.key_pem));
+    let client = Client::new(Options::new(
+        vec![member.api_address.clone()],
+        ca_pem,
+        pair.cert_pem,
+        pair.key_pem,
+    ));
     cluster::ask(client, member, &ClusterQuery::default()).await
 }

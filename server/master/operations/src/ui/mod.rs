@@ -114,7 +114,8 @@ mod tests {
                 assert!(FILES.iter().any(|f| f.name == name), "{} names {name}", file.name);
             }
             let named = ["http://www.w3.org/2000/svg", "http://127.0.0.1:8001/ui/"];
-            let foreign = named.iter().fold(file.text.to_owned(), |text, name| text.replace(name, ""));
+            let foreign =
+                named.iter().fold(file.text.to_owned(), |text, name| text.replace(name, ""));
             assert!(!foreign.contains("https://") && !foreign.contains("http://"), "{}", file.name);
         }
     }

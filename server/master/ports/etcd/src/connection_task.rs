@@ -123,7 +123,8 @@ mod tests {
     async fn calls_that_are_ready_together_are_answered_in_one_poll() {
         let calls = CallExecutor::default();
         let answered = Arc::new(Mutex::new(0));
-        let (senders, receivers): (Vec<_>, Vec<_>) = (0..300).map(|_| oneshot::channel::<()>()).unzip();
+        let (senders, receivers): (Vec<_>, Vec<_>) =
+            (0..300).map(|_| oneshot::channel::<()>()).unzip();
         let mut waiting = Some(receivers);
         let (spawner, counted) = (calls.clone(), answered.clone());
         let mut turns = Vec::new();
@@ -157,10 +158,16 @@ mod tests {
                     Poll::Pending
                 })
             });
-            let (mut task, runtime) =
-                (ConnectionTask::new(connection, CallExecutor::default()), Arc::<Wakeup>::default());
-            let polled = Pin::new(&mut task).poll(&mut Context::from_waker(&runtime.clone().into()));
-            assert_eq!((polled.is_ready(), runtime.is_woken.load(Ordering::SeqCst)), (is_ready, !is_ready));
+            let (mut task, runtime) = (
+                ConnectionTask::new(connection, CallExecutor::default()),
+                Arc::<Wakeup>::default(),
+            );
+            let polled =
+                Pin::new(&mut task).poll(&mut Context::from_waker(&runtime.clone().into()));
+            assert_eq!(
+                (polled.is_ready(), runtime.is_woken.load(Ordering::SeqCst)),
+                (is_ready, !is_ready)
+            );
         }
     }
 }

@@ -66,7 +66,11 @@ pub struct EtcdPort {
 
 impl EtcdPort {
     /// A port on a bound socket, in plain text or with the latest of these TLS configurations.
-    pub fn new(listener: Listener, tls: Option<watch::Sender<Arc<ServerConfig>>>, audience: Audience) -> Self {
+    pub fn new(
+        listener: Listener,
+        tls: Option<watch::Sender<Arc<ServerConfig>>>,
+        audience: Audience,
+    ) -> Self {
         Self { listener, tls, audience }
     }
 
@@ -75,14 +79,24 @@ impl EtcdPort {
     ///
     /// # Errors
     /// When the URL is none, plain text is not allowed, or the port is taken.
-    pub async fn bind(url: &str, is_store_only: bool, ca_pem: &str, pair: &CertifiedKey) -> Result<Self> {
+    pub async fn bind(
+        url: &str,
+        is_store_only: bool,
+        ca_pem: &str,
+        pair: &CertifiedKey,
+    ) -> Result<Self> {
         let (is_plain, address) = parse(url)?;
         if is_plain && !is_store_only {
             bail!("{url}: plain text requires --store-only; use https://");
         }
-        let tls = if is_plain { None } else { Some(watch::Sender::new(tls::mutual_server(ca_pem, pair)?)) };
-        let listener =
-            TcpListener::bind(address).await.with_context(|| format!("listening on {address} (etcd clients)"))?;
+        let tls = if is_plain {
+            None
+        } else {
+            Some(watch::Sender::new(tls::mutual_server(ca_pem, pair)?))
+        };
+        let listener = TcpListener::bind(address)
+            .await
+            .with_context(|| format!("listening on {address} (etcd clients)"))?;
         tracing::info!(url, "serving etcd's API");
         let audience = match (is_plain, is_store_only) {
             (true, _) => Audience::Everyone,
@@ -114,7 +128,8 @@ impl EtcdPort {
             let Self { listener, tls, audience } = self;
             let connection = |socket: Socket| {
                 let tls = tls.as_ref().map(|latest| latest.borrow().clone());
-                let address = if let Socket::Left(tcp) = &socket { tcp.peer_addr().ok() } else { None };
+                let address =
+                    if let Socket::Left(tcp) = &socket { tcp.peer_addr().ok() } else { None };
                 let account = api.memory.connect(address.map(|address| address.ip()));
                 let service = ConnectionService {
                     api: api.clone(),
@@ -136,8 +151,10 @@ impl EtcdPort {
                 until_evicted(account, Box::pin(served))
             };
             if let Listener::Tcp(listener) = listener {
-                let connections =
-                    graceful_shutdown::accept(listener, stop.clone(), |tcp| connection(Socket::Left(tcp))).await;
+                let connections = graceful_shutdown::accept(listener, stop.clone(), |tcp| {
+                    connection(Socket::Left(tcp))
+                })
+                .await;
                 api.stop();
                 return connections.drain(DRAIN_LIMIT).await;
             }
@@ -159,15 +176,17 @@ impl EtcdPort {
 
 /// Whether a URL asks for plain text, and its address.
 fn parse(url: &str) -> Result<(bool, SocketAddr)> {
-    let (scheme, address) =
-        url.split_once("://").with_context(|| format!("{url}: expected https://<address>:<port>"))?;
+    let (scheme, address) = url
+        .split_once("://")
+        .with_context(|| format!("{url}: expected https://<address>:<port>"))?;
     let is_plain = match scheme {
         "http" => true,
         "https" => false,
         _ => bail!("{url}: expected https:// or http://"),
     };
     let address = address.trim_end_matches('/');
-    let address = address.parse().with_context(|| format!("{url}: {address} is not <ip address>:<port>"))?;
+    let address =
+        address.parse().with_context(|| format!("{url}: {address} is not <ip address>:<port>"))?;
     Ok((is_plain, address))
 }
 
@@ -215,7 +234,9 @@ impl Audience {
             identity.insert(Certified);
             return true;
         }
-        if let (Self::AdministratorsAndUsers | Self::EveryoneByName, Some(name)) = (self, &client.name) {
+        if let (Self::AdministratorsAndUsers | Self::EveryoneByName, Some(name)) =
+            (self, &client.name)
+        {
             identity.insert(name.clone());
         }
         !is_restricted || (self == Self::AdministratorsAndUsers && api.is_auth_enabled())
@@ -231,9 +252,12 @@ async fn serve_tls(
     let handshake = TlsAcceptor::from(tls).accept(socket);
     let stream = tokio::time::timeout(HANDSHAKE_LIMIT, handshake).await.context("handshake")??;
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    let certificate =
-        certificate.map(|der| Certificate::parse(der).context("an unreadable certificate")).transpose()?;
-    let Some(certificate) = certificate else { return serve(Guarded::anonymous(stream), service, None).await };
+    let certificate = certificate
+        .map(|der| Certificate::parse(der).context("an unreadable certificate"))
+        .transpose()?;
+    let Some(certificate) = certificate else {
+        return serve(Guarded::anonymous(stream), service, None).await;
+    };
     let (stream, validity) = revocations.guard(stream, &certificate);
     service.account.set_user(&certificate.user);
     let is_administrator = !certificate.user.is_empty() && certificate.is_in(ADMINISTRATORS);
@@ -247,7 +271,9 @@ where
 {
     let ConnectionService { api, account, audience, tracing, mut stop } = service;
     let mut stream = Counted(stream, api.traffic.clone());
-    let Some((protocol, first)) = first_bytes(&mut stream, SILENCE_MAX, &mut stop).await? else { return Ok(()) };
+    let Some((protocol, first)) = first_bytes(&mut stream, SILENCE_MAX, &mut stop).await? else {
+        return Ok(());
+    };
     let streams_max = api.streams_max();
     let last_answer = LastAnswer::new(protocol, &stop);
     let service = service_fn(move |request: Request<Incoming>| {
@@ -260,7 +286,10 @@ where
         async move {
             if audience == Audience::Monitoring {
                 let uri = request.uri();
-                return Ok(Box::pin(api.http_endpoint(uri.path(), uri.query().unwrap_or_default())).await);
+                return Ok(Box::pin(
+                    api.http_endpoint(uri.path(), uri.query().unwrap_or_default()),
+                )
+                .await);
             }
             if let Some(held) = api.hold(&request)
                 && let Some(refusal) = held.await
@@ -297,11 +326,18 @@ where
         .initial_connection_window_size(8 << 20)
         .max_header_list_size(HEADERS_MAX)
         .keep_alive_interval(Duration::from_secs(30));
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(SILENCE_MAX).max_buf_size(HEADERS_MAX as usize);
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(SILENCE_MAX)
+        .max_buf_size(HEADERS_MAX as usize);
     let (stream, cork) = cork(stream, protocol);
     let stream = TokioIo::new(AuthorityRewriter::new(stream, &first));
-    let connection =
-        graceful_shutdown::serve(builder.serve_connection_with_upgrades(stream, service).into_owned(), protocol, stop);
+    let connection = graceful_shutdown::serve(
+        builder.serve_connection_with_upgrades(stream, service).into_owned(),
+        protocol,
+        stop,
+    );
     ConnectionTask::new(Box::pin(cork.run(connection)), calls).await.map_err(|error| anyhow!(error))
 }
 
@@ -313,7 +349,11 @@ mod tests {
     fn a_url_says_where_and_how() {
         let check = |url: &str, expected: Option<(bool, &str)>| {
             let parsed = parse(url).ok().map(|(is_plain, address)| (is_plain, address.to_string()));
-            assert_eq!(parsed, expected.map(|(is_plain, address)| (is_plain, address.to_owned())), "{url}");
+            assert_eq!(
+                parsed,
+                expected.map(|(is_plain, address)| (is_plain, address.to_owned())),
+                "{url}"
+            );
         };
         check("https://127.0.0.1:2379", Some((false, "127.0.0.1:2379")));
         check("http://0.0.0.0:2379/", Some((true, "0.0.0.0:2379")));

@@ -26,8 +26,12 @@ impl Listener {
     pub async fn accept(&self) -> Socket {
         loop {
             let accepted = match self {
-                Self::Tcp(listener) => listener.accept().await.map(|(socket, _)| Socket::Left(socket)),
-                Self::Unix(listener) => listener.accept().await.map(|(socket, _)| Socket::Right(socket)),
+                Self::Tcp(listener) => {
+                    listener.accept().await.map(|(socket, _)| Socket::Left(socket))
+                }
+                Self::Unix(listener) => {
+                    listener.accept().await.map(|(socket, _)| Socket::Right(socket))
+                }
             };
             match accepted {
                 Ok(socket) => return socket,
@@ -43,9 +47,12 @@ impl Listener {
     /// When file descriptors have run out.
     pub fn try_clone(&self) -> io::Result<Self> {
         match self {
-            Self::Tcp(listener) => TcpListener::from_std(listener.as_fd().try_clone_to_owned()?.into()).map(Self::Tcp),
+            Self::Tcp(listener) => {
+                TcpListener::from_std(listener.as_fd().try_clone_to_owned()?.into()).map(Self::Tcp)
+            }
             Self::Unix(listener) => {
-                UnixListener::from_std(listener.as_fd().try_clone_to_owned()?.into()).map(Self::Unix)
+                UnixListener::from_std(listener.as_fd().try_clone_to_owned()?.into())
+                    .map(Self::Unix)
             }
         }
     }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use anyhow::Result;
 use futures::{Sink, SinkExt, StreamExt};
 use http::header::{
-    AUTHORIZATION, CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, UPGRADE,
+    AUTHORIZATION, CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL,
+    UPGRADE,
 };
 use http::request::Parts;
 use http::{HeaderValue, Request, Response, StatusCode, Version};
@@ -31,7 +32,10 @@ const READ_BUFFER_BYTES: usize = 4 << 10;
 /// Whether a request opens a WebSocket.
 pub(crate) fn is_requested<B>(request: &Request<B>) -> bool {
     request.version() == Version::HTTP_11
-        && request.headers().get(UPGRADE).is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
+        && request
+            .headers()
+            .get(UPGRADE)
+            .is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
         && request.headers().contains_key(SEC_WEBSOCKET_KEY)
 }
 
@@ -43,9 +47,15 @@ pub(crate) fn accept<B>(api: Arc<EtcdApi>, mut request: Request<B>) -> Response<
         .status(StatusCode::SWITCHING_PROTOCOLS)
         .header(CONNECTION, "Upgrade")
         .header(UPGRADE, "websocket")
-        .header(SEC_WEBSOCKET_ACCEPT, derive_accept_key(parts.headers[SEC_WEBSOCKET_KEY].as_bytes()));
+        .header(
+            SEC_WEBSOCKET_ACCEPT,
+            derive_accept_key(parts.headers[SEC_WEBSOCKET_KEY].as_bytes()),
+        );
     // Browsers cannot set headers, so they send the token as a protocol.
-    let token = parts.headers.get(SEC_WEBSOCKET_PROTOCOL).and_then(|offer| offer.as_bytes().strip_prefix(b"Bearer,"));
+    let token = parts
+        .headers
+        .get(SEC_WEBSOCKET_PROTOCOL)
+        .and_then(|offer| offer.as_bytes().strip_prefix(b"Bearer,"));
     if let Some(Ok(token)) = token.map(|token| HeaderValue::from_bytes(token.trim_ascii())) {
         parts.headers.insert(AUTHORIZATION, token);
         response = response.header(SEC_WEBSOCKET_PROTOCOL, "Bearer");
@@ -58,9 +68,13 @@ pub(crate) fn accept<B>(api: Arc<EtcdApi>, mut request: Request<B>) -> Response<
 /// Ends when the call does, or the client leaves.
 async fn serve(api: Arc<EtcdApi>, parts: Parts, upgrade: OnUpgrade) -> Result<()> {
     let limit = Some(api.json_bytes_max());
-    let config =
-        WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES).max_message_size(limit).max_frame_size(limit);
-    let socket = WebSocketStream::from_raw_socket(TokioIo::new(upgrade.await?), Role::Server, Some(config)).await;
+    let config = WebSocketConfig::default()
+        .read_buffer_size(READ_BUFFER_BYTES)
+        .max_message_size(limit)
+        .max_frame_size(limit);
+    let socket =
+        WebSocketStream::from_raw_socket(TokioIo::new(upgrade.await?), Role::Server, Some(config))
+            .await;
     let (mut outgoing, mut incoming) = socket.split();
     let (requests, mut queued) = mpsc::channel(1);
     let receive = async {
@@ -73,7 +87,8 @@ async fn serve(api: Arc<EtcdApi>, parts: Parts, upgrade: OnUpgrade) -> Result<()
     };
     let respond = async {
         let messages = futures::stream::poll_fn(move |cx| queued.poll_recv(cx)).boxed();
-        send_responses(api.websocket_call(parts, messages).await.into_body(), &mut outgoing).await?;
+        send_responses(api.websocket_call(parts, messages).await.into_body(), &mut outgoing)
+            .await?;
         outgoing.close().await
     };
     tokio::select! {
@@ -87,7 +102,9 @@ async fn send_responses<S: Sink<Message> + Unpin>(
     mut body: impl hyper::body::Body<Data = Bytes, Error = Infallible> + Unpin,
     outgoing: &mut S,
 ) -> Result<(), S::Error> {
-    let fragment = |bytes: Bytes, kind, is_final| Message::Frame(Frame::message(bytes, OpCode::Data(kind), is_final));
+    let fragment = |bytes: Bytes, kind, is_final| {
+        Message::Frame(Frame::message(bytes, OpCode::Data(kind), is_final))
+    };
     let mut kind = Data::Text;
     while let Some(Ok(frame)) = body.frame().await {
         let Ok(chunk) = frame.into_data() else { continue };
@@ -110,8 +127,11 @@ mod tests {
         let (near, far) = tokio::io::duplex(1024);
         let mut server = WebSocketStream::from_raw_socket(near, Role::Server, None).await;
         let client = WebSocketStream::from_raw_socket(far, Role::Client, None).await;
-        let chunks = ["{}\n", "[1", ",2", "]"].map(|text| Ok(hyper::body::Frame::data(Bytes::from(text))));
-        send_responses(http_body_util::StreamBody::new(futures::stream::iter(chunks)), &mut server).await.unwrap();
+        let chunks =
+            ["{}\n", "[1", ",2", "]"].map(|text| Ok(hyper::body::Frame::data(Bytes::from(text))));
+        send_responses(http_body_util::StreamBody::new(futures::stream::iter(chunks)), &mut server)
+            .await
+            .unwrap();
         drop(server);
 
         let messages: Vec<_> = client.take(2).map(Result::unwrap).collect().await;

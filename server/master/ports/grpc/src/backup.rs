@@ -36,7 +36,9 @@ pub(super) fn stream(
             return Err(Status::invalid_argument("etcd's format cannot include encryption keys"));
         }
         if request.history {
-            return Err(Status::invalid_argument("etcd's format cannot include the history of objects"));
+            return Err(Status::invalid_argument(
+                "etcd's format cannot include the history of objects",
+            ));
         }
         return Ok(chunks(move |send| send_all(&send, Export::new(&snapshot))));
     }
@@ -57,13 +59,16 @@ type Sender = mpsc::Sender<Result<v1::BackupChunk, Status>>;
 fn chunks(make: impl FnOnce(Sender) + Send + 'static) -> Chunks {
     let (send, receive) = mpsc::channel(CHUNKS_AHEAD);
     tokio::task::spawn_blocking(move || make(send));
-    stream::unfold(receive, |mut receive| async move { Some((receive.recv().await?, receive)) }).boxed()
+    stream::unfold(receive, |mut receive| async move { Some((receive.recv().await?, receive)) })
+        .boxed()
 }
 
 /// Sends the parts of a file, and then its length, until the client is gone.
 fn send_all(send: &Sender, parts: impl Iterator<Item = Bytes>) {
     let mut offset = 0;
-    let split = |part: Bytes| part.chunks(CHUNK_BYTES_MAX).map(|piece| part.slice_ref(piece)).collect::<Vec<_>>();
+    let split = |part: Bytes| {
+        part.chunks(CHUNK_BYTES_MAX).map(|piece| part.slice_ref(piece)).collect::<Vec<_>>()
+    };
     for data in parts.flat_map(split) {
         let length = data.len() as u64;
         let chunk = v1::BackupChunk { checksum: crc32c::crc32c(&data), data, offset, total: None };
@@ -72,5 +77,9 @@ fn send_all(send: &Sender, parts: impl Iterator<Item = Bytes>) {
         }
         offset += length;
     }
-    let _ = send.blocking_send(Ok(v1::BackupChunk { offset, total: Some(offset), ..Default::default() }));
+    let _ = send.blocking_send(Ok(v1::BackupChunk {
+        offset,
+        total: Some(offset),
+        ..Default::default()
+    }));
 }

@@ -42,7 +42,12 @@ impl Service {
         // While a replaced master is a member under two ids, its name means the newer.
         let named = status.members.iter().rev().find(|m| m.member.name == text);
         let names: Vec<&str> = status.members.iter().map(|m| m.member.name.as_str()).collect();
-        let nobody = || Status::not_found(format!("no member is called {text}: the members are {}", names.join(", ")));
+        let nobody = || {
+            Status::not_found(format!(
+                "no member is called {text}: the members are {}",
+                names.join(", ")
+            ))
+        };
         named.map(|m| m.member.id).ok_or_else(nobody)
     }
 
@@ -56,7 +61,9 @@ impl Service {
         let changed = match kind {
             MemberKind::Master => self.node.promote(id, until).await,
             MemberKind::Leaving => self.node.remove(id, until).await.map(|()| String::new()),
-            MemberKind::Standby | MemberKind::Replica => self.node.demote(id, until).await.map(|()| String::new()),
+            MemberKind::Standby | MemberKind::Replica => {
+                self.node.demote(id, until).await.map(|()| String::new())
+            }
         };
         Ok(Response::new(v1::ChangeResponse { note: changed.map_err(|e| from_admin_error(&e))? }))
     }
@@ -68,7 +75,11 @@ impl v1::cluster_server::Cluster for Service {
         &self,
         request: Request<v1::ClusterStatusRequest>,
     ) -> Result<Response<v1::ClusterStatusResponse>, Status> {
-        let status = self.node.cluster_status(deadline(request.metadata())).await.map_err(|e| from_admin_error(&e))?;
+        let status = self
+            .node
+            .cluster_status(deadline(request.metadata()))
+            .await
+            .map_err(|e| from_admin_error(&e))?;
         let members = status.members.into_iter().map(|m| v1::ClusterMember {
             id: m.member.id,
             name: m.member.name,
@@ -108,17 +119,20 @@ impl v1::cluster_server::Cluster for Service {
         annotate("member", &wish.name);
         let ttl_s = if wish.ttl_s == 0 { TTL_S } else { u64::from(wish.ttl_s) };
         if ttl_s > TTL_MAX_S {
-            return Err(Status::invalid_argument(format!("a token's lifetime must be at most {TTL_MAX_S} s")));
+            return Err(Status::invalid_argument(format!(
+                "a token's lifetime must be at most {TTL_MAX_S} s"
+            )));
         }
-        let token =
-            Token::generate(&self.credentials.ca.borrow().ca_pem).map_err(|e| Status::internal(e.to_string()))?;
+        let token = Token::generate(&self.credentials.ca.borrow().ca_pem)
+            .map_err(|e| Status::internal(e.to_string()))?;
         annotate("token-id", &token.id);
         let expires_s = now_s() + ttl_s;
         let name = Some(wish.name).filter(|name| !name.is_empty());
         let known = JoinToken { hash: token.hash(), replica: wish.replica, name, expires_s };
         // Expired tokens are removed with the same entry.
         let snapshot = self.node.snapshot();
-        let ended = snapshot.cluster_metadata().tokens().filter(|(_, token)| token.expires_s <= now_s());
+        let ended =
+            snapshot.cluster_metadata().tokens().filter(|(_, token)| token.expires_s <= now_s());
         let mut commands: Vec<Command> =
             ended.map(|(id, _)| Command::JoinToken { id: id.clone(), token: None }).collect();
         commands.push(Command::JoinToken { id: token.id.clone(), token: Some(known) });
@@ -126,29 +140,50 @@ impl v1::cluster_server::Cluster for Service {
         // A token that was stored and not answered is known to nobody: the call may be repeated.
         proposed.map_err(|error| status::from_repeatable_propose_error(&error))?;
         let status = self.node.status().borrow().clone();
-        let masters = status.members.into_iter().filter(|m| m.kind != MemberKind::Leaving).map(|m| m.api_address);
+        let masters = status
+            .members
+            .into_iter()
+            .filter(|m| m.kind != MemberKind::Leaving)
+            .map(|m| m.api_address);
         // A member that was added and has not started has no address yet.
         let masters = masters.filter(|address| !address.is_empty()).collect();
         Ok(Response::new(v1::CreateTokenResponse { token: token.to_string(), expires_s, masters }))
     }
 
-    async fn authority(&self, _: Request<v1::AuthorityRequest>) -> Result<Response<v1::AuthorityResponse>, Status> {
-        Ok(Response::new(v1::AuthorityResponse { ca_pem: self.credentials.ca.borrow().ca_pem.clone() }))
+    async fn authority(
+        &self,
+        _: Request<v1::AuthorityRequest>,
+    ) -> Result<Response<v1::AuthorityResponse>, Status> {
+        Ok(Response::new(v1::AuthorityResponse {
+            ca_pem: self.credentials.ca.borrow().ca_pem.clone(),
+        }))
     }
 
-    async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinResponse>, Status> {
+    async fn join(
+        &self,
+        request: Request<v1::JoinRequest>,
+    ) -> Result<Response<v1::JoinResponse>, Status> {
         Box::pin(join::join(&self.node, &self.credentials, request)).await.map(Response::new)
     }
 
-    async fn promote(&self, request: Request<v1::MemberRequest>) -> Result<Response<v1::ChangeResponse>, Status> {
+    async fn promote(
+        &self,
+        request: Request<v1::MemberRequest>,
+    ) -> Result<Response<v1::ChangeResponse>, Status> {
         self.change(request, MemberKind::Master).await
     }
 
-    async fn demote(&self, request: Request<v1::MemberRequest>) -> Result<Response<v1::ChangeResponse>, Status> {
+    async fn demote(
+        &self,
+        request: Request<v1::MemberRequest>,
+    ) -> Result<Response<v1::ChangeResponse>, Status> {
         self.change(request, MemberKind::Standby).await
     }
 
-    async fn remove(&self, request: Request<v1::MemberRequest>) -> Result<Response<v1::ChangeResponse>, Status> {
+    async fn remove(
+        &self,
+        request: Request<v1::MemberRequest>,
+    ) -> Result<Response<v1::ChangeResponse>, Status> {
         self.change(request, MemberKind::Leaving).await
     }
 
@@ -162,8 +197,12 @@ impl v1::cluster_server::Cluster for Service {
         Ok(Response::new(v1::ChangeResponse::default()))
     }
 
-    async fn revoke(&self, request: Request<v1::RevokeRequest>) -> Result<Response<v1::ChangeResponse>, Status> {
-        let note = revocations::revoke(&self.node, request.get_ref(), deadline(request.metadata())).await?;
+    async fn revoke(
+        &self,
+        request: Request<v1::RevokeRequest>,
+    ) -> Result<Response<v1::ChangeResponse>, Status> {
+        let note = revocations::revoke(&self.node, request.get_ref(), deadline(request.metadata()))
+            .await?;
         Ok(Response::new(v1::ChangeResponse { note }))
     }
 

@@ -9,7 +9,8 @@ const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Until when a call is to be answered, by its `grpc-timeout`.
 pub(super) fn deadline(metadata: &MetadataMap) -> Instant {
-    let wanted = metadata.get("grpc-timeout").and_then(|value| value.to_str().ok()).and_then(timeout);
+    let wanted =
+        metadata.get("grpc-timeout").and_then(|value| value.to_str().ok()).and_then(timeout);
     Instant::now() + wanted.map_or(DEADLINE, |wanted| wanted.min(DEADLINE))
 }
 
@@ -37,7 +38,9 @@ mod tests {
 
     #[test]
     fn timeouts_are_read_as_the_protocol_writes_them() {
-        let check = |text: &str, expected: Option<Duration>| assert_eq!(timeout(text), expected, "{text:?}");
+        let check = |text: &str, expected: Option<Duration>| {
+            assert_eq!(timeout(text), expected, "{text:?}")
+        };
         check("2S", Some(Duration::from_secs(2)));
         check("1500m", Some(Duration::from_millis(1500)));
         check("99999999n", Some(Duration::from_nanos(99_999_999)));

@@ -17,14 +17,19 @@ pub(super) async fn resources(api: &Router, call: RestCall) -> Result<Vec<v1::Re
         let document: Value = parse(&read(response).await?)?;
         for group in items(&document["items"]) {
             for version in items(&group["versions"]) {
-                let name = format!("{}/{}", text(&group["metadata"]["name"]), text(&version["version"]));
-                found.extend(items(&version["resources"]).map(|resource| v1::Resource {
-                    api_version: name.trim_start_matches('/').to_owned(),
-                    resource: text(&resource["resource"]),
-                    kind: text(&resource["responseKind"]["kind"]),
-                    namespaced: resource["scope"] == "Namespaced",
-                    verbs: items(&resource["verbs"]).map(text).collect(),
-                    subresources: items(&resource["subresources"]).map(|each| text(&each["subresource"])).collect(),
+                let name =
+                    format!("{}/{}", text(&group["metadata"]["name"]), text(&version["version"]));
+                found.extend(items(&version["resources"]).map(|resource| {
+                    v1::Resource {
+                        api_version: name.trim_start_matches('/').to_owned(),
+                        resource: text(&resource["resource"]),
+                        kind: text(&resource["responseKind"]["kind"]),
+                        namespaced: resource["scope"] == "Namespaced",
+                        verbs: items(&resource["verbs"]).map(text).collect(),
+                        subresources: items(&resource["subresources"])
+                            .map(|each| text(&each["subresource"]))
+                            .collect(),
+                    }
                 }));
             }
         }

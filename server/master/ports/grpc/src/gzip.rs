@@ -25,7 +25,8 @@ pub(super) fn inflate(mut request: Request, bytes_max: usize) -> Request {
     }
     request.headers_mut().remove(ENCODING);
     request.map(|body| {
-        let messages = Messages { body: body.into_data_stream(), pending: BytesMut::new(), bytes_max };
+        let messages =
+            Messages { body: body.into_data_stream(), pending: BytesMut::new(), bytes_max };
         Body::from_stream(stream::try_unfold(messages, Messages::next))
     })
 }
@@ -43,10 +44,18 @@ impl Messages {
                 let end = HEAD_BYTES + self.check_length(length.get_u32() as usize)? as usize;
                 if self.pending.len() >= end {
                     let message = self.pending.split_to(end).freeze();
-                    return Ok(Some((if message[0] == 1 { self.inflate(&message)? } else { message }, self)));
+                    return Ok(Some((
+                        if message[0] == 1 { self.inflate(&message)? } else { message },
+                        self,
+                    )));
                 }
             }
-            match self.body.try_next().await.map_err(|error| Status::cancelled(error.to_string()))? {
+            match self
+                .body
+                .try_next()
+                .await
+                .map_err(|error| Status::cancelled(error.to_string()))?
+            {
                 Some(more) => self.pending.extend_from_slice(&more),
                 None if self.pending.is_empty() => return Ok(None),
                 None => return Err(Status::invalid_argument("the request ends within a message")),
@@ -56,9 +65,12 @@ impl Messages {
 
     fn inflate(&self, message: &[u8]) -> Result<Bytes, Status> {
         let mut plain = vec![0; HEAD_BYTES];
-        let read = MultiGzDecoder::new(&message[HEAD_BYTES..]).take(self.bytes_max as u64 + 1).read_to_end(&mut plain);
-        let length =
-            read.map_err(|error| Status::invalid_argument(format!("the message is not valid gzip: {error}")))?;
+        let read = MultiGzDecoder::new(&message[HEAD_BYTES..])
+            .take(self.bytes_max as u64 + 1)
+            .read_to_end(&mut plain);
+        let length = read.map_err(|error| {
+            Status::invalid_argument(format!("the message is not valid gzip: {error}"))
+        })?;
         plain[1..HEAD_BYTES].copy_from_slice(&self.check_length(length)?.to_be_bytes());
         Ok(plain.into())
     }
@@ -66,7 +78,10 @@ impl Messages {
     fn check_length(&self, length: usize) -> Result<u32, Status> {
         match u32::try_from(length) {
             Ok(checked) if length <= self.bytes_max => Ok(checked),
-            _ => Err(Status::resource_exhausted(format!("the message is larger than {} bytes", self.bytes_max))),
+            _ => Err(Status::resource_exhausted(format!(
+                "the message is larger than {} bytes",
+                self.bytes_max
+            ))),
         }
     }
 }

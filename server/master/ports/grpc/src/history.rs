@@ -44,10 +44,16 @@ struct Item<'a> {
 
 fn select(call: RestCall, selector: &v1::HistorySelector) -> RestCall {
     let v1::HistorySelector { group, resource, namespace, name } = selector;
-    call.with("group", group).with("resource", resource).with("namespace", namespace).with("name", name)
+    call.with("group", group)
+        .with("resource", resource)
+        .with("namespace", namespace)
+        .with("name", name)
 }
 
-pub(super) async fn page(api: &Router, request: Request<v1::HistoryRequest>) -> Result<v1::HistoryPage, Status> {
+pub(super) async fn page(
+    api: &Router,
+    request: Request<v1::HistoryRequest>,
+) -> Result<v1::HistoryPage, Status> {
     let (call, asked) = RestCall::of(request);
     let call = select(call, &asked.selector.unwrap_or_default())
         .with("user", &asked.user)
@@ -57,12 +63,38 @@ pub(super) async fn page(api: &Router, request: Request<v1::HistoryRequest>) -> 
         .with_if(asked.objects, "objects", "true");
     let body = call.page(api, PATH, asked.limit).await?;
     let Page { items, r#continue, oldest, oldest_revision, revision } = parse(&body)?;
-    let json = |raw: Option<&RawValue>| raw.map(|raw| body.slice_ref(raw.get().as_bytes())).unwrap_or_default();
+    let json = |raw: Option<&RawValue>| {
+        raw.map(|raw| body.slice_ref(raw.get().as_bytes())).unwrap_or_default()
+    };
     let change = |item: Item<'_>| {
-        let Item { revision, time, user, client, operation, group, resource, namespace, name, uid, .. } = item;
-        let (target, unreadable) = (Some(v1::HistorySelector { group, resource, namespace, name }), item.unreadable);
+        let Item {
+            revision,
+            time,
+            user,
+            client,
+            operation,
+            group,
+            resource,
+            namespace,
+            name,
+            uid,
+            ..
+        } = item;
+        let (target, unreadable) =
+            (Some(v1::HistorySelector { group, resource, namespace, name }), item.unreadable);
         let (object, previous) = (json(item.object), json(item.previous));
-        v1::ObjectChange { revision, time, user, client, operation, target, uid, object, previous, unreadable }
+        v1::ObjectChange {
+            revision,
+            time,
+            user,
+            client,
+            operation,
+            target,
+            uid,
+            object,
+            previous,
+            unreadable,
+        }
     };
     let items = items.into_iter().map(change).collect();
     Ok(v1::HistoryPage { items, continue_token: r#continue, oldest, oldest_revision, revision })

@@ -9,7 +9,9 @@ use std::time::Instant;
 use api_proto::v1;
 use raft_node::{Certificate, Feature, Node, RejoinRefusal};
 use raft_state::store::{Member, MemberKind, ReadLevel, Store};
-use raft_state::{ClusterMetadata, Command, JoinToken, MetadataRecord, Outcome, Revocation, RevocationKind};
+use raft_state::{
+    ClusterMetadata, Command, JoinToken, MetadataRecord, Outcome, Revocation, RevocationKind,
+};
 use tonic::{Request, Status};
 use trireme_https::connection_identity::ClusterCertificate;
 use trireme_join::Token;
@@ -32,12 +34,17 @@ pub struct JoinCredentials {
 
 /// Refuses a call that leads to the cluster's keys, unless an administrator makes it with a certificate of the cluster's CA. The
 /// keys outlast whatever another authenticator has granted.
-pub(super) fn require_certified_administrator<T>(request: &Request<T>, what: &str) -> Result<(), Status> {
+pub(super) fn require_certified_administrator<T>(
+    request: &Request<T>,
+    what: &str,
+) -> Result<(), Status> {
     let shown = request.extensions().get::<ClusterCertificate>();
     if shown.is_some_and(|shown| shown.is_valid && shown.certificate.is_in("system:masters")) {
         return Ok(());
     }
-    Err(Status::permission_denied(format!("{what} needs a certificate of system:masters from the cluster's own CA")))
+    Err(Status::permission_denied(format!(
+        "{what} needs a certificate of system:masters from the cluster's own CA"
+    )))
 }
 
 /// Takes a member in.
@@ -47,10 +54,12 @@ pub(super) async fn join(
     request: Request<v1::JoinRequest>,
 ) -> Result<v1::JoinResponse, Status> {
     let until = deadline(request.metadata());
-    let shown = request.extensions().get::<ClusterCertificate>().map(|shown| shown.certificate.clone());
+    let shown =
+        request.extensions().get::<ClusterCertificate>().map(|shown| shown.certificate.clone());
     let request = request.into_inner();
     annotate("member", &request.name);
-    if request.name.is_empty() || request.peer_address.is_empty() || request.api_address.is_empty() {
+    if request.name.is_empty() || request.peer_address.is_empty() || request.api_address.is_empty()
+    {
         return Err(Status::invalid_argument("a master that joins needs a name and two addresses"));
     }
     let own = shown.as_deref().filter(|certificate| is_own(certificate, &request));
@@ -71,7 +80,14 @@ pub(super) async fn join(
     let id = match token {
         Some(token) => {
             let issued = certificates::parse(&peer_cert_pem).ok();
-            token.add(node, &member, issued.as_ref().or(own).map(|certificate| certificate.key_hash), until).await?
+            token
+                .add(
+                    node,
+                    &member,
+                    issued.as_ref().or(own).map(|certificate| certificate.key_hash),
+                    until,
+                )
+                .await?
         }
         None => node.add_member(&member, until).await.map_err(|e| status::from_admin_error(&e))?,
     };
@@ -107,7 +123,11 @@ async fn needs_token(
         return if request.token.is_empty() { Err(Status::unauthenticated(why)) } else { Ok(true) };
     };
     annotate("certificate", &own.serial);
-    match node.rejoin_refusal(own, &request.peer_address, until).await.map_err(|e| status::from_admin_error(&e))? {
+    match node
+        .rejoin_refusal(own, &request.peer_address, until)
+        .await
+        .map_err(|e| status::from_admin_error(&e))?
+    {
         None => Ok(false),
         Some(RejoinRefusal::Removed(_)) if !request.token.is_empty() => Ok(true),
         Some(refusal) => Err(Status::permission_denied(refusal.to_string())),
@@ -127,10 +147,14 @@ struct CheckedToken {
 
 impl CheckedToken {
     async fn read(node: &Node, request: &v1::JoinRequest, until: Instant) -> Result<Self, Status> {
-        let shown = request.token.parse::<Token>().map_err(|e| Status::permission_denied(e.to_string()))?;
+        let shown =
+            request.token.parse::<Token>().map_err(|e| Status::permission_denied(e.to_string()))?;
         annotate("token-id", &shown.id);
         // A token made a moment ago, at another master, must be known here.
-        let state = node.read(ReadLevel::Linearizable, until).await.map_err(|error| status::from_read_error(&error))?;
+        let state = node
+            .read(ReadLevel::Linearizable, until)
+            .await
+            .map_err(|error| status::from_read_error(&error))?;
         let metadata = state.cluster_metadata().clone();
         // The time that comparing hashes takes tells an attacker nothing of the token.
         let stored = metadata.token(&shown.id).filter(|stored| shown.is_stored_as(&stored.hash));
@@ -148,19 +172,29 @@ impl CheckedToken {
     }
 
     /// Uses the token up, adds the member with this public key, and revokes the certificates of an earlier machine of its name.
-    async fn add(self, node: &Node, member: &Member, key: Option<[u8; 32]>, until: Instant) -> Result<u64, Status> {
+    async fn add(
+        self,
+        node: &Node,
+        member: &Member,
+        key: Option<[u8; 32]>,
+        until: Instant,
+    ) -> Result<u64, Status> {
         let removal = self.metadata.revocation(RevocationKind::RemovedMember, &member.name);
         // With the latest removal in it, a machine that is removed afterwards cannot repeat its join.
         let removed_id = removal.as_ref().map_or(0, |removal| removal.member_id).to_be_bytes();
         let kind = [u8::from(member.kind == MemberKind::Replica)];
         let machine = key.as_ref().map_or(member.peer_address.as_bytes(), |key| &key[..]);
-        let claimed = self.shown.claimed_hash(&[member.name.as_bytes(), &kind, machine, &removed_id]);
+        let claimed =
+            self.shown.claimed_hash(&[member.name.as_bytes(), &kind, machine, &removed_id]);
         self.claim(node, claimed, until).await?;
-        let has_namesake = node.status().borrow().members.iter().any(|known| known.name == member.name);
+        let has_namesake =
+            node.status().borrow().members.iter().any(|known| known.name == member.name);
         let revoke_earlier = async || {
             let Some(kept_key) = key else { return Ok(()) };
-            let revocation = Revocation::new(RevocationKind::ReplacedMember, &member.name, now_us());
-            let proposed = node.propose(vec![Revocation { kept_key, ..revocation }.command()], until).await;
+            let revocation =
+                Revocation::new(RevocationKind::ReplacedMember, &member.name, now_us());
+            let proposed =
+                node.propose(vec![Revocation { kept_key, ..revocation }.command()], until).await;
             proposed.map(drop).map_err(|error| status::from_repeatable_propose_error(&error))
         };
         // Before the name is a member's again, which ends the revocation by the removal.
@@ -182,18 +216,28 @@ impl CheckedToken {
         let command = match self.stored.hash {
             hash if hash == claimed => return Ok(()),
             hash if hash != unused => return Err(used()),
-            _ if node.levels().allow(Feature::Revocations) => Command::ClaimJoinToken { id, unused, claimed },
+            _ if node.levels().allow(Feature::Revocations) => {
+                Command::ClaimJoinToken { id, unused, claimed }
+            }
             // Earlier builds refuse the token afterwards too. Only two joins at the same instant can both pass.
-            _ => Command::JoinToken { id, token: Some(JoinToken { hash: claimed, ..self.stored.clone() }) },
+            _ => Command::JoinToken {
+                id,
+                token: Some(JoinToken { hash: claimed, ..self.stored.clone() }),
+            },
         };
-        let outcomes =
-            node.propose(vec![command], until).await.map_err(|e| status::from_repeatable_propose_error(&e))?;
+        let outcomes = node
+            .propose(vec![command], until)
+            .await
+            .map_err(|e| status::from_repeatable_propose_error(&e))?;
         if outcomes == [Outcome::JoinTokenSet] { Ok(()) } else { Err(used()) }
     }
 }
 
 /// Signs the certificate requests of a joining master: API port, peer port.
-fn certify(authority: Option<&CertificateAuthority>, request: &v1::JoinRequest) -> Result<(String, String), Status> {
+fn certify(
+    authority: Option<&CertificateAuthority>,
+    request: &v1::JoinRequest,
+) -> Result<(String, String), Status> {
     if request.api_csr_pem.is_empty() && request.peer_csr_pem.is_empty() {
         return Ok((String::new(), String::new()));
     }
@@ -202,11 +246,18 @@ fn certify(authority: Option<&CertificateAuthority>, request: &v1::JoinRequest) 
             "this master cannot sign certificates without ca.key in --tls-dir: join through a master that has it, or issue certificates with `trireme certs issue`",
         )
     })?;
-    let host =
-        |address: &str| address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']).to_owned();
+    let host = |address: &str| {
+        address
+            .rsplit_once(':')
+            .map_or(address, |(host, _)| host)
+            .trim_matches(['[', ']'])
+            .to_owned()
+    };
     let names = [request.name.clone(), host(&request.api_address)];
     let bad = |e: anyhow::Error| Status::invalid_argument(format!("{e:#}"));
-    let api = authority.sign(&request.api_csr_pem, &Subject::api_server(&names), VALIDITY).map_err(bad)?;
+    let api = authority
+        .sign(&request.api_csr_pem, &Subject::api_server(&names), VALIDITY)
+        .map_err(bad)?;
     let subject = if request.replica { Subject::replica } else { Subject::master };
     let mut subject = subject(&request.name);
     subject.names.push(host(&request.peer_address));
@@ -224,9 +275,15 @@ mod tests {
     fn a_certificate_lets_its_own_master_rejoin_and_no_other() {
         let check = |user: &str, group: &str, replica: bool, expected: bool| {
             let (user, groups) = (user.to_owned(), vec![group.to_owned()]);
-            let certificate = Certificate { user, groups, not_after_s: i64::MAX, ..Certificate::default() };
-            let request = v1::JoinRequest { name: "m4".to_owned(), replica, ..v1::JoinRequest::default() };
-            assert_eq!(is_own(&certificate, &request), expected, "{certificate:?}, replica: {replica}");
+            let certificate =
+                Certificate { user, groups, not_after_s: i64::MAX, ..Certificate::default() };
+            let request =
+                v1::JoinRequest { name: "m4".to_owned(), replica, ..v1::JoinRequest::default() };
+            assert_eq!(
+                is_own(&certificate, &request),
+                expected,
+                "{certificate:?}, replica: {replica}"
+            );
             assert!(!is_own(&Certificate { not_after_s: 1, ..certificate }, &request), "expired");
         };
         check("m4", MASTERS_GROUP, false, true);

@@ -78,24 +78,35 @@ pub fn router(options: &Options) -> anyhow::Result<Router> {
             .register_encoded_file_descriptor_set(v1::DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
-    let reflection_v1 = reflection().build_v1()?.max_decoding_message_size(request_body::SMALL_BYTES_MAX);
-    let reflection_v1alpha = reflection().build_v1alpha()?.max_decoding_message_size(request_body::SMALL_BYTES_MAX);
+    let reflection_v1 =
+        reflection().build_v1()?.max_decoding_message_size(request_body::SMALL_BYTES_MAX);
+    let reflection_v1alpha =
+        reflection().build_v1alpha()?.max_decoding_message_size(request_body::SMALL_BYTES_MAX);
     let store = StoreServer::new(store::Service::new(
         options.node.clone(),
         options.source.keyring.clone(),
         options.registry_is_free,
     ))
     .max_decoding_message_size(request_body::REQUEST_BYTES_MAX);
-    let maintenance = MaintenanceServer::new(maintenance::Service::new(options.node.clone(), options.source.clone()));
-    let cluster = ClusterServer::new(cluster::Service::new(options.node.clone(), options.credentials.clone()));
+    let maintenance = MaintenanceServer::new(maintenance::Service::new(
+        options.node.clone(),
+        options.source.clone(),
+    ));
+    let cluster = ClusterServer::new(cluster::Service::new(
+        options.node.clone(),
+        options.credentials.clone(),
+    ));
     let router = serve(serve(serve(Router::new(), store), maintenance), cluster);
     let router = serve(serve(serve(router, reflection_v1), reflection_v1alpha), health);
-    Ok(router.route_layer(middleware::from_fn(authorize)).route_layer(middleware::from_fn(count_stream)))
+    Ok(router
+        .route_layer(middleware::from_fn(authorize))
+        .route_layer(middleware::from_fn(count_stream)))
 }
 
 /// The routes of `trireme.v1.Objects`. The API's own filters see every call.
 pub fn objects_router(api: Arc<api_rest::Api>) -> Router {
-    let router = serve(Router::new(), ObjectsServer::new(objects::Service { api: api.clone().router() }));
+    let router =
+        serve(Router::new(), ObjectsServer::new(objects::Service { api: api.clone().router() }));
     router.route_layer(middleware::from_fn_with_state(api, request_body::read_authenticated))
 }
 
@@ -147,7 +158,10 @@ async fn authorize(request: Request, next: Next) -> Response {
         }
         Some(identity) => {
             let method = path.trim_start_matches('/');
-            Status::permission_denied(format!("User {:?} cannot call {method}: system:masters can", identity.user))
+            Status::permission_denied(format!(
+                "User {:?} cannot call {method}: system:masters can",
+                identity.user
+            ))
         }
     };
     refusal.into_http::<axum::body::Body>().into_response()

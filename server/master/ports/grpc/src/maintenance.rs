@@ -31,14 +31,19 @@ impl Service {
 impl v1::maintenance_server::Maintenance for Service {
     type BackupStream = BoxStream<'static, Result<v1::BackupChunk, Status>>;
 
-    async fn backup(&self, request: Request<v1::BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
+    async fn backup(
+        &self,
+        request: Request<v1::BackupRequest>,
+    ) -> Result<Response<Self::BackupStream>, Status> {
         if !request.get_ref().passphrase.is_empty() {
             audit::annotate("keys", "secrets.key");
             join::require_certified_administrator(&request, "a backup with the keys of Secrets")?;
         }
         let until = deadline(request.metadata());
-        let room =
-            account(request.extensions()).reserve(Stage::Data, backup::AHEAD_BYTES, until).await.map_err(no_room)?;
+        let room = account(request.extensions())
+            .reserve(Stage::Data, backup::AHEAD_BYTES, until)
+            .await
+            .map_err(no_room)?;
         let read = self.node.read(ReadLevel::Linearizable, until).await;
         let snapshot = read.map_err(|error| status::from_read_error(&error))?;
         let history = self.node.history_table().filter(|_| request.get_ref().history);
@@ -46,18 +51,28 @@ impl v1::maintenance_server::Maintenance for Service {
         Ok(response_body::paced(response_body::stream(chunks), room))
     }
 
-    async fn compact(&self, request: Request<v1::CompactRequest>) -> Result<Response<v1::CompactResponse>, Status> {
+    async fn compact(
+        &self,
+        request: Request<v1::CompactRequest>,
+    ) -> Result<Response<v1::CompactResponse>, Status> {
         let until = deadline(request.metadata());
         let revision = request.into_inner().revision;
         let proposed = self.node.propose(vec![Command::Compact { revision }], until).await;
         match proposed.map_err(|error| status::from_propose_error(&error))?.into_iter().next() {
-            Some(Outcome::Compacted { revision: floor }) => Ok(Response::new(v1::CompactResponse { floor })),
+            Some(Outcome::Compacted { revision: floor }) => {
+                Ok(Response::new(v1::CompactResponse { floor }))
+            }
             Some(Outcome::Refused(refusal)) => Err(status::refused(&refusal)),
-            other => Err(Status::internal(format!("unexpected outcome of a compaction: {other:?}"))),
+            other => {
+                Err(Status::internal(format!("unexpected outcome of a compaction: {other:?}")))
+            }
         }
     }
 
-    async fn hash(&self, _: Request<v1::HashRequest>) -> Result<Response<v1::HashResponse>, Status> {
+    async fn hash(
+        &self,
+        _: Request<v1::HashRequest>,
+    ) -> Result<Response<v1::HashResponse>, Status> {
         let hash = self.node.state_hash();
         Ok(Response::new(v1::HashResponse {
             member: self.node.id(),

@@ -25,7 +25,8 @@ pub(super) fn entry(entry: &Arc<raft_state::Entry>) -> v1::Entry {
 /// The key range of a request.
 pub(super) fn range(keys: Option<v1::KeyRange>) -> Result<KeyRange, Status> {
     use v1::key_range::End;
-    let keys = keys.ok_or_else(|| Status::invalid_argument("a key, a prefix or a range is required"))?;
+    let keys =
+        keys.ok_or_else(|| Status::invalid_argument("a key, a prefix or a range is required"))?;
     let mut range = match keys.end {
         Some(End::Prefix(true)) => KeyRange::prefix(keys.start),
         Some(End::ToLast(true)) => KeyRange { start: keys.start, end: RangeEnd::Last },

@@ -27,7 +27,12 @@ pub(super) struct Service {
 
 impl Service {
     /// Sends a request about one object.
-    async fn one(&self, call: RestCall, method: Method, target: Option<v1::ObjectRef>) -> Answer<v1::Object> {
+    async fn one(
+        &self,
+        call: RestCall,
+        method: Method,
+        target: Option<v1::ObjectRef>,
+    ) -> Answer<v1::Object> {
         let mut target = target.unwrap_or_default();
         if method == Method::POST && target.subresource.is_empty() {
             target.name.clear();
@@ -36,7 +41,9 @@ impl Service {
         }
         let response = call.send(&self.api, method, &target).await?;
         let headers = response.headers().get_all(http::header::WARNING).iter();
-        let warnings = headers.filter_map(|value| parse(value.as_bytes().strip_prefix(b"299 - ")?).ok()).collect();
+        let warnings = headers
+            .filter_map(|value| parse(value.as_bytes().strip_prefix(b"299 - ")?).ok())
+            .collect();
         Ok(Response::new(v1::Object { warnings, ..object(read(response).await?)? }))
     }
 }
@@ -47,7 +54,12 @@ impl v1::objects_server::Objects for Service {
 
     async fn get(&self, request: Request<v1::GetObjectRequest>) -> Answer<v1::Object> {
         let (call, get) = RestCall::of(request);
-        self.one(call.at(&get.at)?.with("resourceVersion", &get.resource_version), Method::GET, get.target).await
+        self.one(
+            call.at(&get.at)?.with("resourceVersion", &get.resource_version),
+            Method::GET,
+            get.target,
+        )
+        .await
     }
 
     async fn list(&self, request: Request<v1::ListObjectsRequest>) -> Answer<v1::ObjectList> {
@@ -68,13 +80,22 @@ impl v1::objects_server::Objects for Service {
         let body = call.page(&self.api, &path(&target)?, list.limit).await?;
         let List { kind, api_version, metadata, items } = parse(&body)?;
         // An object says its type here, which REST leaves to the list for built-in kinds.
-        let type_fields =
-            format!(r#"{{"kind":{},"apiVersion":{},"#, json!(kind.strip_suffix("List")), json!(api_version));
-        let typed = |item: &[u8]| match item.strip_prefix(b"{").filter(|rest| rest.starts_with(br#""metadata":"#)) {
+        let type_fields = format!(
+            r#"{{"kind":{},"apiVersion":{},"#,
+            json!(kind.strip_suffix("List")),
+            json!(api_version)
+        );
+        let typed = |item: &[u8]| match item
+            .strip_prefix(b"{")
+            .filter(|rest| rest.starts_with(br#""metadata":"#))
+        {
             Some(rest) => Bytes::from([type_fields.as_bytes(), rest].concat()),
             None => body.slice_ref(item),
         };
-        let items = items.iter().map(|item| object(typed(item.get().as_bytes()))).collect::<Result<_, _>>()?;
+        let items = items
+            .iter()
+            .map(|item| object(typed(item.get().as_bytes())))
+            .collect::<Result<_, _>>()?;
         Ok(Response::new(v1::ObjectList {
             items,
             resource_version: metadata.resource_version,
@@ -82,7 +103,10 @@ impl v1::objects_server::Objects for Service {
         }))
     }
 
-    async fn watch(&self, mut request: Request<v1::WatchObjectsRequest>) -> Answer<Self::WatchStream> {
+    async fn watch(
+        &self,
+        mut request: Request<v1::WatchObjectsRequest>,
+    ) -> Answer<Self::WatchStream> {
         if request.get_ref().resource_version == "0" {
             request.extensions_mut().insert(api_rest::ResumableWatch);
         }
@@ -101,22 +125,37 @@ impl v1::objects_server::Objects for Service {
             .with("labelSelector", &watch.label_selector)
             .with("fieldSelector", &watch.field_selector);
         let body = call.send(&self.api, Method::GET, &target).await?.into_body().into_data_stream();
-        Ok(response_body::stream(stream::try_unfold(Events { body, pending: BytesMut::new() }, Events::next)))
+        Ok(response_body::stream(stream::try_unfold(
+            Events { body, pending: BytesMut::new() },
+            Events::next,
+        )))
     }
 
     async fn create(&self, request: Request<v1::WriteObjectRequest>) -> Answer<v1::Object> {
         let (call, write) = RestCall::of(request);
-        self.one(call.with_options(write.options).with_body(JSON, write.json), Method::POST, write.target).await
+        self.one(
+            call.with_options(write.options).with_body(JSON, write.json),
+            Method::POST,
+            write.target,
+        )
+        .await
     }
 
     async fn update(&self, request: Request<v1::WriteObjectRequest>) -> Answer<v1::Object> {
         let (call, write) = RestCall::of(request);
-        self.one(call.with_options(write.options).with_body(JSON, write.json), Method::PUT, write.target).await
+        self.one(
+            call.with_options(write.options).with_body(JSON, write.json),
+            Method::PUT,
+            write.target,
+        )
+        .await
     }
 
     async fn patch(&self, request: Request<v1::PatchObjectRequest>) -> Answer<v1::Object> {
         let (call, patch) = RestCall::of(request);
-        let media_type = match PatchType::try_from(patch.r#type).map_err(|error| invalid(format!("type: {error}")))? {
+        let media_type = match PatchType::try_from(patch.r#type)
+            .map_err(|error| invalid(format!("type: {error}")))?
+        {
             PatchType::Merge => "application/merge-patch+json",
             PatchType::Json => "application/json-patch+json",
             PatchType::StrategicMerge => "application/strategic-merge-patch+json",
@@ -135,7 +174,8 @@ impl v1::objects_server::Objects for Service {
             "propagationPolicy": given(delete.propagation_policy),
             "preconditions": {"uid": given(delete.uid), "resourceVersion": given(delete.resource_version)},
         });
-        self.one(call.with_body(JSON, options.to_string().into()), Method::DELETE, delete.target).await
+        self.one(call.with_body(JSON, options.to_string().into()), Method::DELETE, delete.target)
+            .await
     }
 
     async fn delete_collection(
@@ -154,23 +194,32 @@ impl v1::objects_server::Objects for Service {
             .with_if(delete.dry_run, "dryRun", "All")
             .with("propagationPolicy", &delete.propagation_policy)
             .with("gracePeriodSeconds", &grace_period.unwrap_or_default());
-        let response = call.send(&self.api, Method::DELETE, &target).await.map_err(|mut failure| {
-            failure.metadata_mut().remove(status::APPLIED);
-            failure
-        })?;
+        let response =
+            call.send(&self.api, Method::DELETE, &target).await.map_err(|mut failure| {
+                failure.metadata_mut().remove(status::APPLIED);
+                failure
+            })?;
         Ok(Response::new(v1::DeleteCollectionResponse { deleted: count_items(response).await? }))
     }
 
-    async fn discover(&self, request: Request<v1::DiscoverRequest>) -> Answer<v1::DiscoverResponse> {
+    async fn discover(
+        &self,
+        request: Request<v1::DiscoverRequest>,
+    ) -> Answer<v1::DiscoverResponse> {
         let (call, _) = RestCall::of(request);
-        Ok(Response::new(v1::DiscoverResponse { resources: discovery::resources(&self.api, call).await? }))
+        Ok(Response::new(v1::DiscoverResponse {
+            resources: discovery::resources(&self.api, call).await?,
+        }))
     }
 
     async fn history(&self, request: Request<v1::HistoryRequest>) -> Answer<v1::HistoryPage> {
         history::page(&self.api, request).await.map(Response::new)
     }
 
-    async fn purge_history(&self, request: Request<v1::HistorySelector>) -> Answer<v1::PurgeHistoryResponse> {
+    async fn purge_history(
+        &self,
+        request: Request<v1::HistorySelector>,
+    ) -> Answer<v1::PurgeHistoryResponse> {
         history::purge(&self.api, request).await.map(Response::new)
     }
 }
@@ -194,7 +243,12 @@ impl Events {
                 return Ok(Some((event(&line)?, self)));
             }
             searched = self.pending.len();
-            match self.body.try_next().await.map_err(|error| Status::unavailable(error.to_string()))? {
+            match self
+                .body
+                .try_next()
+                .await
+                .map_err(|error| Status::unavailable(error.to_string()))?
+            {
                 Some(more) => self.pending.extend_from_slice(&more),
                 None => return Ok(None),
             }
@@ -250,5 +304,9 @@ fn object(json: Bytes) -> Result<v1::Object, Status> {
         #[serde(default)]
         metadata: Metadata,
     }
-    Ok(v1::Object { resource_version: parse::<Head>(&json)?.metadata.resource_version, json, warnings: Vec::new() })
+    Ok(v1::Object {
+        resource_version: parse::<Head>(&json)?.metadata.resource_version,
+        json,
+        warnings: Vec::new(),
+    })
 }

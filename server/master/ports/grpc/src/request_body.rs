@@ -28,11 +28,20 @@ pub(super) const SMALL_BYTES_MAX: usize = 16 << 10;
 const SMALL_TIME_LIMIT: Duration = Duration::from_secs(10);
 
 /// Reads the message of a call once its sender is known, against the sender's allowance.
-pub(super) async fn read_authenticated(State(api): State<Arc<api_rest::Api>>, call: Request, next: Next) -> Response {
+pub(super) async fn read_authenticated(
+    State(api): State<Arc<api_rest::Api>>,
+    call: Request,
+    next: Next,
+) -> Response {
     let deadline = deadline(&MetadataMap::from_headers(call.headers().clone()));
     let read = match api.read_authenticated(call, OBJECT_BYTES_MAX, deadline).await {
         Ok((call, _compressed)) if gzip::is_used(&call) => {
-            api.read_authenticated(gzip::inflate(call, OBJECT_BYTES_MAX), OBJECT_BYTES_MAX, deadline).await
+            api.read_authenticated(
+                gzip::inflate(call, OBJECT_BYTES_MAX),
+                OBJECT_BYTES_MAX,
+                deadline,
+            )
+            .await
         }
         read => read,
     };
@@ -48,23 +57,35 @@ pub(super) async fn read_authenticated(State(api): State<Arc<api_rest::Api>>, ca
 }
 
 /// Reads the message of an administrator's call, and waits for the room to work on it.
-pub(super) async fn read_large(account: Account, call: Request, next: Next) -> Result<Response, Status> {
+pub(super) async fn read_large(
+    account: Account,
+    call: Request,
+    next: Next,
+) -> Result<Response, Status> {
     let deadline = deadline(&MetadataMap::from_headers(call.headers().clone()));
     let (head, body) = gzip::inflate(call, REQUEST_BYTES_MAX).into_parts();
     let mut room = account.empty(Stage::Data);
-    let read =
-        tokio::time::timeout_at(deadline.into(), room.read_body(body, gzip::HEAD_BYTES + REQUEST_BYTES_MAX)).await;
-    let message = read.map_err(|_| Status::deadline_exceeded("the message did not arrive in time"))?.map_err(
-        |error| match error {
-            BodyError::TooLong => Status::out_of_range(format!("the message is larger than {REQUEST_BYTES_MAX} bytes")),
+    let read = tokio::time::timeout_at(
+        deadline.into(),
+        room.read_body(body, gzip::HEAD_BYTES + REQUEST_BYTES_MAX),
+    )
+    .await;
+    let message = read
+        .map_err(|_| Status::deadline_exceeded("the message did not arrive in time"))?
+        .map_err(|error| match error {
+            BodyError::TooLong => Status::out_of_range(format!(
+                "the message is larger than {REQUEST_BYTES_MAX} bytes"
+            )),
             BodyError::NoRoom(refusal) => no_room(refusal),
             BodyError::Broken(error) => Status::from_error(error.into()),
-        },
-    )?;
+        })?;
     if head.uri.path() == "/trireme.v1.Store/Txn" {
         check_operations(message.get(gzip::HEAD_BYTES..).unwrap_or_default())?;
     }
-    let _work = account.reserve(Stage::Work, message.len() * REQUEST_COPIES, deadline).await.map_err(no_room)?;
+    let _work = account
+        .reserve(Stage::Work, message.len() * REQUEST_COPIES, deadline)
+        .await
+        .map_err(no_room)?;
     drop(room);
     Ok(serve(account, Request::from_parts(head, Body::from(message)), next).await)
 }
@@ -78,7 +99,9 @@ pub(super) async fn read_small(call: Request, next: Next) -> Response {
     let (head, body) = gzip::inflate(call, SMALL_BYTES_MAX).into_parts();
     match tokio::time::timeout(SMALL_TIME_LIMIT, to_bytes(body, SMALL_BYTES_MAX)).await {
         Ok(Ok(message)) => next.run(Request::from_parts(head, Body::from(message))).await,
-        Ok(Err(error)) => Status::resource_exhausted(format!("cannot read the message: {error}")).into_http(),
+        Ok(Err(error)) => {
+            Status::resource_exhausted(format!("cannot read the message: {error}")).into_http()
+        }
         Err(_) => Status::deadline_exceeded("the message did not arrive in time").into_http(),
     }
 }

@@ -41,7 +41,8 @@ impl RestCall {
     /// Takes a call apart.
     pub(super) fn of<M>(call: tonic::Request<M>) -> (Self, M) {
         let (metadata, mut extensions, message) = call.into_parts();
-        let timeout_ms = deadline(&metadata).saturating_duration_since(Instant::now()).as_millis().max(1);
+        let timeout_ms =
+            deadline(&metadata).saturating_duration_since(Instant::now()).as_millis().max(1);
         let mut headers = metadata.into_headers();
         for name in [
             header::ACCEPT,
@@ -109,11 +110,24 @@ impl RestCall {
 
     /// Reads a page of a list. The API cuts it to fit a message and the master's memory. An aggregated API does not, so
     /// without a limit it is asked for fewer and fewer items.
-    pub(super) async fn page(mut self, api: &Router, path: &str, limit: u32) -> Result<Bytes, Status> {
-        self.extensions.insert(api_rest::PageBytes(if limit == 0 { PAGE_BYTES_MAX } else { ANSWER_BYTES_MAX }));
+    pub(super) async fn page(
+        mut self,
+        api: &Router,
+        path: &str,
+        limit: u32,
+    ) -> Result<Bytes, Status> {
+        self.extensions.insert(api_rest::PageBytes(if limit == 0 {
+            PAGE_BYTES_MAX
+        } else {
+            ANSWER_BYTES_MAX
+        }));
         let mut items = if limit == 0 { PAGE_ITEMS } else { limit };
         loop {
-            let response = self.clone().with("limit", &items.to_string()).send_to(api, Method::GET, path).await?;
+            let response = self
+                .clone()
+                .with("limit", &items.to_string())
+                .send_to(api, Method::GET, path)
+                .await?;
             if limit != 0 || items == 1 {
                 return read(response).await;
             }
@@ -125,14 +139,27 @@ impl RestCall {
     }
 
     /// Sends it; the response is a success.
-    pub(super) async fn send(self, api: &Router, method: Method, target: &v1::ObjectRef) -> Result<Response, Status> {
+    pub(super) async fn send(
+        self,
+        api: &Router,
+        method: Method,
+        target: &v1::ObjectRef,
+    ) -> Result<Response, Status> {
         self.send_to(api, method, &path(target)?).await
     }
 
     /// The same, for any path.
-    pub(super) async fn send_to(self, api: &Router, method: Method, path: &str) -> Result<Response, Status> {
-        let request = http::Request::builder().method(method).uri(format!("{}{path}?{}", self.root, self.query));
-        let mut request = request.body(Body::from(self.body)).map_err(|error| invalid(error.to_string()))?;
+    pub(super) async fn send_to(
+        self,
+        api: &Router,
+        method: Method,
+        path: &str,
+    ) -> Result<Response, Status> {
+        let request = http::Request::builder()
+            .method(method)
+            .uri(format!("{}{path}?{}", self.root, self.query));
+        let mut request =
+            request.body(Body::from(self.body)).map_err(|error| invalid(error.to_string()))?;
         (*request.headers_mut(), *request.extensions_mut()) = (self.headers, self.extensions);
         let Ok(response) = api.clone().oneshot(request).await;
         let code = response.status();
@@ -163,7 +190,9 @@ pub(super) async fn read(response: Response) -> Result<Bytes, Status> {
 
 /// Chunks are copied and dropped, because the next one may wait for their room.
 async fn read_up_to(response: Response, bytes_max: usize) -> Result<Bytes, Status> {
-    let failed = |why: &dyn std::fmt::Display| Status::resource_exhausted(format!("cannot encode the response: {why}"));
+    let failed = |why: &dyn std::fmt::Display| {
+        Status::resource_exhausted(format!("cannot encode the response: {why}"))
+    };
     let mut chunks = response.into_body().into_data_stream();
     let mut whole = Vec::new();
     while let Some(chunk) = chunks.try_next().await.map_err(|error| failed(&error))? {
@@ -177,7 +206,8 @@ async fn read_up_to(response: Response, bytes_max: usize) -> Result<Bytes, Statu
 
 /// Decodes an answer, or a part of it.
 pub(super) fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Status> {
-    api_json::from_slice(json).map_err(|error| Status::internal(format!("cannot read the API's response: {error}")))
+    api_json::from_slice(json)
+        .map_err(|error| Status::internal(format!("cannot read the API's response: {error}")))
 }
 
 /// The gRPC status of a `metav1.Status`.
@@ -204,12 +234,18 @@ pub(super) fn failure(http_code: u64, status: &Value) -> Status {
     if let Ok(reason) = reason.parse() {
         failure.metadata_mut().insert("trireme-reason", reason);
     }
-    if matches!(http_code, 400..=499 | 501 | 507) || may_be_repeated { mark_not_applied(failure) } else { failure }
+    if matches!(http_code, 400..=499 | 501 | 507) || may_be_repeated {
+        mark_not_applied(failure)
+    } else {
+        failure
+    }
 }
 
 pub(super) fn path(target: &v1::ObjectRef) -> Result<String, Status> {
     let v1::ObjectRef { api_version, resource, namespace, name, subresource } = target;
-    if matches!(subresource.as_str(), "attach" | "exec" | "log" | "portforward" | "proxy") || resource == "watch" {
+    if matches!(subresource.as_str(), "attach" | "exec" | "log" | "portforward" | "proxy")
+        || resource == "watch"
+    {
         return Err(invalid("target: streaming subresources are not supported"));
     }
     let mut segments = api_version
@@ -244,7 +280,10 @@ mod tests {
     fn a_target_names_its_own_path_and_no_other() {
         for (parts, expected) in [
             (["v1", "pods", "", "", ""], Some("/api/v1/pods")),
-            (["apps/v1", "deployments", "a", "b", "scale"], Some("/apis/apps/v1/namespaces/a/deployments/b/scale")),
+            (
+                ["apps/v1", "deployments", "a", "b", "scale"],
+                Some("/apis/apps/v1/namespaces/a/deployments/b/scale"),
+            ),
             (["v1", "nodes", "", "a b?c+", ""], Some("/api/v1/nodes/a%20b%3Fc%2B")),
             (["v1", "pods", "a", "b/exec", ""], None),
             (["v1", "pods", "a", "b", "exec"], None),
@@ -252,7 +291,8 @@ mod tests {
             (["", "pods", "", "", ""], None),
         ] {
             let [api_version, resource, namespace, name, subresource] = parts.map(str::to_owned);
-            let found = path(&v1::ObjectRef { api_version, resource, namespace, name, subresource });
+            let found =
+                path(&v1::ObjectRef { api_version, resource, namespace, name, subresource });
             assert_eq!(found.ok().as_deref(), expected, "{parts:?}");
         }
     }

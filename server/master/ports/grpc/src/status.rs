@@ -21,7 +21,8 @@ pub(super) fn mark_not_applied(mut status: Status) -> Status {
 }
 
 fn compacted(requested: Revision, floor: Revision) -> Status {
-    let mut status = Status::out_of_range(format!("revision {requested} is compacted, the floor is {floor}"));
+    let mut status =
+        Status::out_of_range(format!("revision {requested} is compacted, the floor is {floor}"));
     status.metadata_mut().insert(COMPACTED, MetadataValue::from(floor));
     status
 }
@@ -47,7 +48,9 @@ pub(super) fn from_propose_error(error: &ProposeError) -> Status {
             Rejection::ReadOnly(_) => Status::resource_exhausted(text),
             Rejection::TooLarge { .. } => Status::invalid_argument(text),
         }),
-        ProposeError::OutcomeUnknown(Interruption::DeadlineExceeded) => Status::deadline_exceeded(text),
+        ProposeError::OutcomeUnknown(Interruption::DeadlineExceeded) => {
+            Status::deadline_exceeded(text)
+        }
         ProposeError::OutcomeUnknown(Interruption::Stopping(_)) => Status::unknown(text),
     }
 }
@@ -55,7 +58,9 @@ pub(super) fn from_propose_error(error: &ProposeError) -> Status {
 /// The status of a failed proposal that may be repeated whether it was applied or not.
 pub(super) fn from_repeatable_propose_error(error: &ProposeError) -> Status {
     match error {
-        ProposeError::OutcomeUnknown(Interruption::Stopping(_)) => Status::unavailable(error.to_string()),
+        ProposeError::OutcomeUnknown(Interruption::Stopping(_)) => {
+            Status::unavailable(error.to_string())
+        }
         _ => from_propose_error(error),
     }
 }
@@ -87,8 +92,12 @@ pub(super) fn refused(refusal: &Refusal) -> Status {
             Status::failed_precondition(text)
         }
         Refusal::BadLease | Refusal::DuplicateKey => Status::invalid_argument(text),
-        Refusal::BadCompaction { requested, floor, .. } if requested <= floor => compacted(*requested, *floor),
-        Refusal::BadCompaction { .. } | Refusal::FutureRevision { .. } => Status::out_of_range(text),
+        Refusal::BadCompaction { requested, floor, .. } if requested <= floor => {
+            compacted(*requested, *floor)
+        }
+        Refusal::BadCompaction { .. } | Refusal::FutureRevision { .. } => {
+            Status::out_of_range(text)
+        }
         Refusal::CompactedRevision { requested, floor } => compacted(*requested, *floor),
         Refusal::OutcomeUnknown => Status::unknown(text),
         _ => Status::internal(text),
@@ -109,13 +118,16 @@ mod tests {
             let said = status.metadata().get(APPLIED).map(|value| value.to_str().expect("ASCII"));
             assert_eq!((status.code(), said), (code, applied), "{error}");
         };
-        let refusal = WriteRefusal { reason: RefusalReason::NoSpace, message: "the disk is full".to_owned() };
-        let not_applied = |rejection, code| check(ProposeError::NotApplied(rejection), code, Some("no"));
+        let refusal =
+            WriteRefusal { reason: RefusalReason::NoSpace, message: "the disk is full".to_owned() };
+        let not_applied =
+            |rejection, code| check(ProposeError::NotApplied(rejection), code, Some("no"));
         not_applied(Rejection::ReadOnly(refusal), Code::ResourceExhausted);
         not_applied(Rejection::TooLarge { bytes: 9, limit: 8 }, Code::InvalidArgument);
         not_applied(Rejection::DeadlineExceeded, Code::DeadlineExceeded);
         not_applied(Rejection::Stopping(String::new()), Code::Unavailable);
-        let unknown = |interruption, code| check(ProposeError::OutcomeUnknown(interruption), code, None);
+        let unknown =
+            |interruption, code| check(ProposeError::OutcomeUnknown(interruption), code, None);
         unknown(Interruption::DeadlineExceeded, Code::DeadlineExceeded);
         unknown(Interruption::Stopping(String::new()), Code::Unknown);
     }
@@ -128,7 +140,10 @@ mod tests {
         check(from_read_error(&ReadError::DeadlineExceeded { current: 4 }), Code::DeadlineExceeded);
         check(from_read_error(&ReadError::Compacted { requested: 1, floor: 4 }), Code::OutOfRange);
         check(from_watch_error(&WatchError::Stopping(stopping())), Code::Unavailable);
-        check(from_watch_error(&WatchError::Compacted { requested: 1, floor: 4 }), Code::OutOfRange);
+        check(
+            from_watch_error(&WatchError::Compacted { requested: 1, floor: 4 }),
+            Code::OutOfRange,
+        );
         let again = ProposeError::OutcomeUnknown(Interruption::Stopping(stopping()));
         check(from_repeatable_propose_error(&again), Code::Unavailable);
     }

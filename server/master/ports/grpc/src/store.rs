@@ -10,9 +10,13 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use raft_node::Node;
-use raft_state::store::{Cursor, EventBatch, LEASE_MARGIN, LeaseTime, PastRead, ReadError, ReadLevel, Store};
+use raft_state::store::{
+    Cursor, EventBatch, LEASE_MARGIN, LeaseTime, PastRead, ReadError, ReadLevel, Store,
+};
 use raft_state::txn::OpResponses;
-use raft_state::{Command, Event, KeyRange, Keyring, Outcome, RangeEnd, Refusal, Revision, Snapshot, State, Txn};
+use raft_state::{
+    Command, Event, KeyRange, Keyring, Outcome, RangeEnd, Refusal, Revision, Snapshot, State, Txn,
+};
 use tonic::{Request, Response, Status};
 
 use crate::deadline::deadline;
@@ -59,9 +63,17 @@ impl Service {
         let mut footprint = txn::Footprint::default();
         footprint.add(txn);
         let keys = footprint.keys.unwrap_or(KeyRange::one(LOWEST_KEY.into()));
-        match account.empty(Stage::Data).read_past(&*self.store, PastRead::of(keys, revision), until).await {
-            Ok((past, _room)) => Ok(State::replay_txn(past.snapshot, self.keyring.clone(), txn, &footprint.leases)),
-            Err(PastError::Read(ReadError::Compacted { .. }) | PastError::NoRoom(_)) => Ok(OpResponses::default()),
+        match account
+            .empty(Stage::Data)
+            .read_past(&*self.store, PastRead::of(keys, revision), until)
+            .await
+        {
+            Ok((past, _room)) => {
+                Ok(State::replay_txn(past.snapshot, self.keyring.clone(), txn, &footprint.leases))
+            }
+            Err(PastError::Read(ReadError::Compacted { .. }) | PastError::NoRoom(_)) => {
+                Ok(OpResponses::default())
+            }
             Err(PastError::Read(error)) => Err(status::from_read_error(&error)),
         }
     }
@@ -84,9 +96,13 @@ impl Service {
             Some(Level::Exact(revision)) => {
                 if revision > self.store.snapshot().revision() {
                     let latest = self.store.read(ReadLevel::Linearizable, until).await;
-                    let current = latest.map_err(|error| status::from_read_error(&error))?.revision();
+                    let current =
+                        latest.map_err(|error| status::from_read_error(&error))?.revision();
                     if revision > current {
-                        return Err(status::refused(&Refusal::FutureRevision { requested: revision, current }));
+                        return Err(status::refused(&Refusal::FutureRevision {
+                            requested: revision,
+                            current,
+                        }));
                     }
                 }
                 let read = PastRead { limit, ..PastRead::of(keys, revision) };
@@ -97,7 +113,10 @@ impl Service {
                 };
             }
         };
-        Ok((self.store.read(level, until).await.map_err(|error| status::from_read_error(&error))?, room))
+        Ok((
+            self.store.read(level, until).await.map_err(|error| status::from_read_error(&error))?,
+            room,
+        ))
     }
 }
 
@@ -106,22 +125,30 @@ impl v1::store_server::Store for Service {
     type ListStream = BoxStream<'static, Result<v1::ListResponse, Status>>;
     type WatchStream = BoxStream<'static, Result<v1::WatchResponse, Status>>;
 
-    async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetResponse>, Status> {
+    async fn get(
+        &self,
+        request: Request<v1::GetRequest>,
+    ) -> Result<Response<v1::GetResponse>, Status> {
         let until = deadline(request.metadata());
         let account = account(request.extensions());
         let request = request.into_inner();
         if request.key.is_empty() {
             return Err(Status::invalid_argument("key must not be empty"));
         }
-        let (snapshot, room) =
-            self.read(&account, request.freshness, KeyRange::one(request.key.clone()), 1, until).await?;
+        let (snapshot, room) = self
+            .read(&account, request.freshness, KeyRange::one(request.key.clone()), 1, until)
+            .await?;
         let found = snapshot.get(&request.key).map(entry);
         let is_long = found.as_ref().is_some_and(|entry| entry.value.len() > UNCOUNTED_BYTES_MAX);
-        let response = Response::new(v1::GetResponse { revision: snapshot.revision(), entry: found });
+        let response =
+            Response::new(v1::GetResponse { revision: snapshot.revision(), entry: found });
         Ok(if is_long { paced(response, room) } else { response })
     }
 
-    async fn list(&self, request: Request<v1::ListRequest>) -> Result<Response<Self::ListStream>, Status> {
+    async fn list(
+        &self,
+        request: Request<v1::ListRequest>,
+    ) -> Result<Response<Self::ListStream>, Status> {
         let until = deadline(request.metadata());
         let account = account(request.extensions());
         let request = request.into_inner();
@@ -129,19 +156,25 @@ impl v1::store_server::Store for Service {
         let left = if request.limit == 0 { u64::MAX } else { request.limit };
         // One more key tells whether there are more.
         let limit = usize::try_from(left).unwrap_or(usize::MAX).saturating_add(1);
-        let (snapshot, room) = self.read(&account, request.freshness, keys.clone(), limit, until).await?;
+        let (snapshot, room) =
+            self.read(&account, request.freshness, keys.clone(), limit, until).await?;
         let listing = Listing { snapshot, keys: Some(keys), left, keys_only: request.keys_only };
         Ok(paced(response_body::stream(stream::iter(listing).map(Ok)), room))
     }
 
-    async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
+    async fn watch(
+        &self,
+        request: Request<v1::WatchRequest>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
         let until = deadline(request.metadata());
         let account = account(request.extensions());
         let request = request.into_inner();
         let keys = range(request.keys)?;
         let prefix = match &keys {
             KeyRange { start, end: RangeEnd::Last } if start == LOWEST_KEY => Bytes::new(),
-            keys if keys.is_single() || *keys == KeyRange::prefix(keys.start.clone()) => keys.start.clone(),
+            keys if keys.is_single() || *keys == KeyRange::prefix(keys.start.clone()) => {
+                keys.start.clone()
+            }
             _ => return Err(Status::invalid_argument("a watch requires a key or a prefix")),
         };
         // The key is in the request's buffer, the range and the cursor.
@@ -167,12 +200,19 @@ impl v1::store_server::Store for Service {
             reached: after,
             sent: Instant::now(),
         };
-        let changes = stream::try_unfold(watch, |mut watch| async move { Ok(Some((watch.next().await?, watch))) });
+        let changes =
+            stream::try_unfold(
+                watch,
+                |mut watch| async move { Ok(Some((watch.next().await?, watch))) },
+            );
         let response = response_body::stream(stream::once(async { Ok(begin) }).chain(changes));
         Ok(paced(response, room))
     }
 
-    async fn txn(&self, request: Request<v1::TxnRequest>) -> Result<Response<v1::TxnResponse>, Status> {
+    async fn txn(
+        &self,
+        request: Request<v1::TxnRequest>,
+    ) -> Result<Response<v1::TxnResponse>, Status> {
         let write = StoreWrite::of("Txn", &request, &*self.keyring)?;
         let account = account(request.extensions());
         // Clients of release 0.2 send no id, and would take a part of a range for the whole.
@@ -183,8 +223,11 @@ impl v1::store_server::Store for Service {
             return Err(mark_not_applied(Status::permission_denied(message)));
         }
         let command = Command::EtcdTxn(txn.clone());
-        let (outcome, record) = write.propose(&self.node, &*self.store, command, String::new()).await?;
-        let Outcome::Txn { revision, succeeded, mut responses } = outcome else { return Err(unexpected(&outcome)) };
+        let (outcome, record) =
+            write.propose(&self.node, &*self.store, command, String::new()).await?;
+        let Outcome::Txn { revision, succeeded, mut responses } = outcome else {
+            return Err(unexpected(&outcome));
+        };
         if let (None, Some(record)) = (&responses.0, record) {
             responses = self.replay(&account, &txn, record.revision_before, write.until).await?;
         }
@@ -196,18 +239,26 @@ impl v1::store_server::Store for Service {
             if bytes <= account.request_bytes_max()
                 && let Ok(room) = account.reserve(Stage::Data, bytes, write.until).await
             {
-                return Ok(paced(Response::new(responder.response(&txn, succeeded, responses)), room));
+                return Ok(paced(
+                    Response::new(responder.response(&txn, succeeded, responses)),
+                    room,
+                ));
             }
             responses = None;
         }
         Ok(Response::new(responder.response(&txn, succeeded, responses)))
     }
 
-    async fn grant_lease(&self, request: Request<v1::GrantLeaseRequest>) -> Result<Response<v1::Lease>, Status> {
+    async fn grant_lease(
+        &self,
+        request: Request<v1::GrantLeaseRequest>,
+    ) -> Result<Response<v1::Lease>, Status> {
         let write = StoreWrite::of("GrantLease", &request, &*self.keyring)?;
         let ttl_s = request.get_ref().ttl_seconds;
         if !(1..=TTL_MAX_S).contains(&ttl_s) {
-            return Err(mark_not_applied(Status::invalid_argument(format!("ttl_seconds must be 1 to {TTL_MAX_S}"))));
+            return Err(mark_not_applied(Status::invalid_argument(format!(
+                "ttl_seconds must be 1 to {TTL_MAX_S}"
+            ))));
         }
         let ttl_s = ttl_s.max(TTL_MIN_S);
         let id = rand::random_range(1..=i64::MAX);
@@ -224,23 +275,35 @@ impl v1::store_server::Store for Service {
                 // A retry gets the first response. No key can be attached to a lease that has ended.
                 Ok(times) if granted != id && times == [None] => {}
                 // The grant is applied, so a failed renewal is no error. It only promises no time.
-                times => remaining_ms = lease(granted, times).map_or(0, |lease| lease.get_ref().remaining_ms),
+                times => {
+                    remaining_ms =
+                        lease(granted, times).map_or(0, |lease| lease.get_ref().remaining_ms)
+                }
             }
         }
         Ok(Response::new(v1::Lease { id: granted, ttl_seconds: ttl_s, remaining_ms }))
     }
 
-    async fn renew_lease(&self, request: Request<v1::LeaseRef>) -> Result<Response<v1::Lease>, Status> {
+    async fn renew_lease(
+        &self,
+        request: Request<v1::LeaseRef>,
+    ) -> Result<Response<v1::Lease>, Status> {
         let id = request.get_ref().id;
         lease(id, self.store.lease_keep_alive(vec![id], deadline(request.metadata())).await)
     }
 
-    async fn get_lease(&self, request: Request<v1::LeaseRef>) -> Result<Response<v1::Lease>, Status> {
+    async fn get_lease(
+        &self,
+        request: Request<v1::LeaseRef>,
+    ) -> Result<Response<v1::Lease>, Status> {
         let id = request.get_ref().id;
         lease(id, self.store.lease_times(vec![id], deadline(request.metadata())).await)
     }
 
-    async fn revoke_lease(&self, request: Request<v1::LeaseRef>) -> Result<Response<v1::RevokeLeaseResponse>, Status> {
+    async fn revoke_lease(
+        &self,
+        request: Request<v1::LeaseRef>,
+    ) -> Result<Response<v1::RevokeLeaseResponse>, Status> {
         let write = StoreWrite::of("RevokeLease", &request, &*self.keyring)?;
         let command = Command::LeaseRevoke { id: request.get_ref().id };
         match write.propose(&self.node, &*self.store, command, String::new()).await?.0 {
@@ -256,7 +319,10 @@ fn unexpected(outcome: &Outcome) -> Status {
     Status::internal(format!("unexpected outcome {outcome:?}"))
 }
 
-fn lease(id: i64, times: Result<Vec<Option<LeaseTime>>, ReadError>) -> Result<Response<v1::Lease>, Status> {
+fn lease(
+    id: i64,
+    times: Result<Vec<Option<LeaseTime>>, ReadError>,
+) -> Result<Response<v1::Lease>, Status> {
     let time = times.map_err(|error| status::from_read_error(&error))?.pop().flatten();
     let time = time.ok_or_else(|| status::refused(&Refusal::LeaseNotFound))?;
     let remaining_ms = i64::try_from(time.left.as_millis()).unwrap_or(i64::MAX);
@@ -277,7 +343,8 @@ impl Iterator for Listing {
 
     fn next(&mut self) -> Option<v1::ListResponse> {
         let keys = self.keys.take()?;
-        let mut response = v1::ListResponse { revision: self.snapshot.revision(), ..Default::default() };
+        let mut response =
+            v1::ListResponse { revision: self.snapshot.revision(), ..Default::default() };
         let mut bytes = 0;
         for found in self.snapshot.between(&keys) {
             if self.left == 0 {
@@ -340,7 +407,10 @@ impl Watch {
             let sent = self.event(event);
             bytes += prost::Message::encoded_len(&sent);
             if bytes > MESSAGE_BYTES && !events.is_empty() {
-                return v1::WatchResponse { events, progress: self.progress.max(event.revision - 1) };
+                return v1::WatchResponse {
+                    events,
+                    progress: self.progress.max(event.revision - 1),
+                };
             }
             events.push(sent);
             self.unsent.pop_front();

@@ -28,11 +28,15 @@ impl StoreWrite {
         let headers: &http::HeaderMap = request.metadata().as_ref();
         let mut write = Self { id: None, until: deadline(request.metadata()) };
         if headers.contains_key(&request_id::HEADER) {
-            let user =
-                request.extensions().get().ok_or_else(|| Status::unauthenticated("a request id needs a user"))?;
+            let user = request
+                .extensions()
+                .get()
+                .ok_or_else(|| Status::unauthenticated("a request id needs a user"))?;
             let content = request.get_ref().encode_to_vec();
-            write.id =
-                Some(request_id::parse(headers, user, &[method.as_bytes(), &content], keyring).map_err(refusal)?);
+            write.id = Some(
+                request_id::parse(headers, user, &[method.as_bytes(), &content], keyring)
+                    .map_err(refusal)?,
+            );
         }
         Ok(write)
     }

@@ -1,7 +1,9 @@
 //! Converts transactions between gRPC messages and the state's types.
 
 use api_proto::v1;
-use raft_state::txn::{Compare, Delete, Op, OpResponse, Operand, Put, RangeRead, Relation, TxnResult};
+use raft_state::txn::{
+    Compare, Delete, Op, OpResponse, Operand, Put, RangeRead, Relation, TxnResult,
+};
 use raft_state::{KeyRange, RangeEnd, Txn};
 use tonic::Status;
 
@@ -39,7 +41,10 @@ fn compare(compare: v1::Compare) -> Result<Compare, Status> {
         WireRelation::Less => Relation::Less,
         WireRelation::Greater => Relation::Greater,
     };
-    let operand = match compare.operand.ok_or_else(|| Status::invalid_argument("a compare must have an operand"))? {
+    let operand = match compare
+        .operand
+        .ok_or_else(|| Status::invalid_argument("a compare must have an operand"))?
+    {
         Wire::Version(version) => Operand::Version(version),
         Wire::CreateRevision(revision) => Operand::CreateRevision(revision),
         Wire::ModRevision(revision) => Operand::ModRevision(revision),
@@ -60,11 +65,18 @@ fn operation(op: v1::Op) -> Result<Op, Status> {
             count_only: false,
             bounds: Default::default(),
         }),
-        Wire::Put(put) if put.key.is_empty() => return Err(Status::invalid_argument("key must not be empty")),
-        Wire::Put(put) => {
-            Op::Put(Put { key: put.key, value: Some(put.value), lease: Some(put.lease), want_previous: false })
+        Wire::Put(put) if put.key.is_empty() => {
+            return Err(Status::invalid_argument("key must not be empty"));
         }
-        Wire::Delete(delete) => Op::Delete(Delete { keys: range(delete.keys)?, want_previous: false }),
+        Wire::Put(put) => Op::Put(Put {
+            key: put.key,
+            value: Some(put.value),
+            lease: Some(put.lease),
+            want_previous: false,
+        }),
+        Wire::Delete(delete) => {
+            Op::Delete(Delete { keys: range(delete.keys)?, want_previous: false })
+        }
         Wire::Txn(txn) => Op::Txn(read(txn)?),
     })
 }
@@ -82,7 +94,9 @@ impl Footprint {
         txn.compares.iter().for_each(|compare| self.cover(&compare.keys));
         for op in txn.then.iter().chain(&txn.otherwise) {
             match op {
-                Op::Range(RangeRead { keys, .. }) | Op::Delete(Delete { keys, .. }) => self.cover(keys),
+                Op::Range(RangeRead { keys, .. }) | Op::Delete(Delete { keys, .. }) => {
+                    self.cover(keys)
+                }
                 Op::Put(put) => {
                     self.cover(&KeyRange::one(put.key.clone()));
                     self.leases.extend(put.lease);
@@ -99,7 +113,9 @@ impl Footprint {
             RangeEnd::Last => None,
         };
         let keys = self.keys.as_ref().unwrap_or(more);
-        let end = end_of(keys).zip(end_of(more)).map_or(RangeEnd::Last, |(a, b)| RangeEnd::Before(a.max(b)));
+        let end = end_of(keys)
+            .zip(end_of(more))
+            .map_or(RangeEnd::Last, |(a, b)| RangeEnd::Before(a.max(b)));
         self.keys = Some(KeyRange { start: keys.start.clone().min(more.start.clone()), end });
     }
 }
@@ -120,28 +136,48 @@ impl Responder {
                 let all: usize = found.entries.iter().map(|entry| entry.size_bytes()).sum();
                 if read.limit == 0 { all.min(self.room) } else { all }
             }
-            (Op::Txn(nested), OpResponse::Txn(result)) => self.bytes(nested, result.succeeded, &result.responses),
+            (Op::Txn(nested), OpResponse::Txn(result)) => {
+                self.bytes(nested, result.succeeded, &result.responses)
+            }
             _ => 0,
         });
         bytes.sum()
     }
 
-    pub(super) fn response(&mut self, txn: &Txn, succeeded: bool, responses: Option<&[OpResponse]>) -> v1::TxnResponse {
+    pub(super) fn response(
+        &mut self,
+        txn: &Txn,
+        succeeded: bool,
+        responses: Option<&[OpResponse]>,
+    ) -> v1::TxnResponse {
         let ops = if succeeded { &txn.then } else { &txn.otherwise };
         let answered = ops.iter().zip(responses.unwrap_or_default());
-        let results = answered.map(|(op, response)| v1::OpResult { result: self.result(op, response) }).collect();
-        v1::TxnResponse { revision: self.revision, succeeded, results, results_lost: responses.is_none() }
+        let results = answered
+            .map(|(op, response)| v1::OpResult { result: self.result(op, response) })
+            .collect();
+        v1::TxnResponse {
+            revision: self.revision,
+            succeeded,
+            results,
+            results_lost: responses.is_none(),
+        }
     }
 
     fn result(&mut self, op: &Op, response: &OpResponse) -> Option<v1::op_result::Result> {
         use v1::op_result::Result as Wire;
         Some(match (op, response) {
             (Op::Range(read), OpResponse::Range(found)) => {
-                let entries = found.entries.iter().map(entry).take_while(|sent| self.reserve(sent) || read.limit != 0);
+                let entries = found
+                    .entries
+                    .iter()
+                    .map(entry)
+                    .take_while(|sent| self.reserve(sent) || read.limit != 0);
                 Wire::Range(v1::RangeResult { entries: entries.collect(), count: found.count })
             }
             (_, OpResponse::Put(_)) => Wire::Put(v1::PutResult {}),
-            (_, OpResponse::Delete(deleted, _)) => Wire::Delete(v1::DeleteResult { deleted: *deleted }),
+            (_, OpResponse::Delete(deleted, _)) => {
+                Wire::Delete(v1::DeleteResult { deleted: *deleted })
+            }
             (Op::Txn(nested), OpResponse::Txn(TxnResult { succeeded, responses })) => {
                 Wire::Txn(self.response(nested, *succeeded, Some(&responses[..])))
             }
@@ -166,16 +202,25 @@ mod tests {
     fn invalid_transactions_are_refused_before_they_are_proposed() {
         let key = |start: &'static str| Some(v1::KeyRange { start: start.into(), end: None });
         let op = |op| v1::TxnRequest { then: vec![v1::Op { op: Some(op) }], ..Default::default() };
-        let put = |key: &'static str| v1::op::Op::Put(v1::PutOp { key: key.into(), ..Default::default() });
+        let put = |key: &'static str| {
+            v1::op::Op::Put(v1::PutOp { key: key.into(), ..Default::default() })
+        };
         let check = |name: &str, request: v1::TxnRequest, expected: Result<(), &str>| {
             let counted = check_operations(&prost::Message::encode_to_vec(&request));
-            let read = counted.and_then(|()| read(request)).map(|_| ()).map_err(|status| status.message().to_owned());
+            let read = counted
+                .and_then(|()| read(request))
+                .map(|_| ())
+                .map_err(|status| status.message().to_owned());
             assert_eq!(read, expected.map_err(str::to_owned), "{name}");
         };
         check("nothing", v1::TxnRequest::default(), Ok(()));
         check("a put", op(put("a")), Ok(()));
         check("a put of no key", op(put("")), Err("key must not be empty"));
-        check("a put in a transaction within", op(v1::op::Op::Txn(op(put("")))), Err("key must not be empty"));
+        check(
+            "a put in a transaction within",
+            op(v1::op::Op::Txn(op(put("")))),
+            Err("key must not be empty"),
+        );
         check(
             "a deletion of no keys",
             op(v1::op::Op::Delete(v1::DeleteOp::default())),

@@ -21,7 +21,12 @@ impl ClusterSetting {
     /// All of them.
     pub fn all() -> Vec<Self> {
         let command = super::Args::augment_args(Command::new("server"));
-        command.get_arguments().cloned().map(Self).filter(|setting| setting.help().ends_with(CLUSTER_SCOPE)).collect()
+        command
+            .get_arguments()
+            .cloned()
+            .map(Self)
+            .filter(|setting| setting.help().ends_with(CLUSTER_SCOPE))
+            .collect()
     }
 
     /// The one with this key.
@@ -41,21 +46,30 @@ impl ClusterSetting {
 
     /// The values in one spelling, so that `6h` equals `360m`. Empty if they are the default.
     pub fn normalize(&self, values: &[String]) -> Vec<String> {
-        let items = values.iter().flat_map(|value| value.split(|it| Some(it) == self.0.get_value_delimiter()));
+        let items = values
+            .iter()
+            .flat_map(|value| value.split(|it| Some(it) == self.0.get_value_delimiter()));
         let given: Vec<String> = items.map(|item| self.normalize_item(item)).collect();
-        let defaults = self.0.get_default_values().iter().map(|value| self.normalize_item(&value.to_string_lossy()));
+        let defaults = self
+            .0
+            .get_default_values()
+            .iter()
+            .map(|value| self.normalize_item(&value.to_string_lossy()));
         let is_switched_off = !self.0.get_action().takes_values() && given == ["false"];
         if is_switched_off || given == defaults.collect::<Vec<_>>() { Vec::new() } else { given }
     }
 
     fn normalize_item(&self, item: &str) -> String {
         let alone = Arg::new("it").value_parser(self.0.get_value_parser().clone());
-        let parsed = Command::new("setting").arg(alone).try_get_matches_from(["setting", "--", item]).ok();
+        let parsed =
+            Command::new("setting").arg(alone).try_get_matches_from(["setting", "--", item]).ok();
         let number = parsed.and_then(|parsed| {
-            None.or_else(|| Some(parsed.try_get_one::<Duration>("it").ok()??.as_nanos().to_string()))
-                .or_else(|| Some(parsed.try_get_one::<u64>("it").ok()??.to_string()))
-                .or_else(|| Some(parsed.try_get_one::<u32>("it").ok()??.to_string()))
-                .or_else(|| Some(parsed.try_get_one::<f64>("it").ok()??.to_string()))
+            None.or_else(|| {
+                Some(parsed.try_get_one::<Duration>("it").ok()??.as_nanos().to_string())
+            })
+            .or_else(|| Some(parsed.try_get_one::<u64>("it").ok()??.to_string()))
+            .or_else(|| Some(parsed.try_get_one::<u32>("it").ok()??.to_string()))
+            .or_else(|| Some(parsed.try_get_one::<f64>("it").ok()??.to_string()))
         });
         number.unwrap_or_else(|| item.to_owned())
     }
@@ -114,7 +128,11 @@ mod tests {
         let command = crate::Args::augment_args(Command::new("server"));
         for flag in command.get_arguments().filter(|flag| flag.get_long() != Some("config")) {
             let help = flag.get_help().unwrap().to_string();
-            assert!(help.ends_with(CLUSTER_SCOPE) || help.ends_with(MACHINE_SCOPE), "{} has no scope", flag.get_id());
+            assert!(
+                help.ends_with(CLUSTER_SCOPE) || help.ends_with(MACHINE_SCOPE),
+                "{} has no scope",
+                flag.get_id()
+            );
         }
     }
 
@@ -129,7 +147,9 @@ mod tests {
             ("api-audiences", "a,b", "a b", true),
         ] {
             let setting = ClusterSetting::find(key).unwrap();
-            let normalize = |text: &str| setting.normalize(&Vec::from_iter(text.split_whitespace().map(str::to_owned)));
+            let normalize = |text: &str| {
+                setting.normalize(&Vec::from_iter(text.split_whitespace().map(str::to_owned)))
+            };
             assert_eq!(normalize(one) == normalize(other), is_equal, "{key}={one}");
         }
     }

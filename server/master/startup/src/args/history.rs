@@ -24,13 +24,17 @@ pub(crate) struct Args {
 fn resource(name: &str) -> Result<String, String> {
     match HistoryOptions::is_resource(name) {
         true => Ok(name.to_owned()),
-        false => Err("no such resource: write its plural and its group, as in deployments.apps".to_owned()),
+        false => {
+            Err("no such resource: write its plural and its group, as in deployments.apps"
+                .to_owned())
+        }
     }
 }
 
 impl From<Args> for HistoryOptions {
     fn from(args: Args) -> Self {
-        let mut options = Self { keep: args.history_keep, budget_bytes: args.history_bytes, ..Self::default() };
+        let mut options =
+            Self { keep: args.history_keep, budget_bytes: args.history_bytes, ..Self::default() };
         options.excluded.extend(args.history_exclude);
         options
     }

@@ -57,7 +57,12 @@ pub struct Args {
     pub(super) store_only: bool,
     /// EncryptionConfiguration: resources to encrypt besides Secrets, and a KMS v2 plugin that protects secrets.key.
     /// [scope: cluster]
-    #[arg(long, value_name = "FILE", env = "TRIREME_ENCRYPTION_PROVIDER_CONFIG", help_heading = "Storage")]
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "TRIREME_ENCRYPTION_PROVIDER_CONFIG",
+        help_heading = "Storage"
+    )]
     pub(super) encryption_provider_config: Option<PathBuf>,
     /// Log growth in bytes that triggers a snapshot. [scope: cluster]
     #[arg(long, default_value_t = Limits::default().snapshot_log_bytes, env = "TRIREME_SNAPSHOT_LOG_BYTES")]
@@ -105,7 +110,12 @@ pub struct Args {
     pub(super) leader_priority: u32,
     /// Initial member: `<id>=<name>,<peer address>,<api address>[,<etcd url>]`. Repeatable; must match on all masters. A master
     /// that was removed joins through them again if it has --token. [scope: machine]
-    #[arg(long = "member", required_unless_present = "join", env = "TRIREME_MEMBERS", value_delimiter = ';')]
+    #[arg(
+        long = "member",
+        required_unless_present = "join",
+        env = "TRIREME_MEMBERS",
+        value_delimiter = ';'
+    )]
     #[arg(help_heading = "Membership")]
     pub(super) members: Vec<FirstMember>,
     /// API address of a master of the cluster to join. Repeatable. Overrides --member. Unused after joining. [scope: machine]
@@ -183,7 +193,9 @@ pub struct Args {
 /// Compose passes a blanked variable to every master, and that must not stop them.
 type TokenOrEmpty = Option<trireme_join::Token>;
 
-fn token_or_empty(text: &str) -> Result<TokenOrEmpty, <trireme_join::Token as std::str::FromStr>::Err> {
+fn token_or_empty(
+    text: &str,
+) -> Result<TokenOrEmpty, <trireme_join::Token as std::str::FromStr>::Err> {
     (!text.is_empty()).then(|| text.parse()).transpose()
 }
 
@@ -197,7 +209,9 @@ pub fn budget_bytes(text: &str) -> Result<u64, &'static str> {
 
 fn client_url(text: &str) -> Result<String, &'static str> {
     match url::Url::parse(text) {
-        Ok(url) if matches!(url.scheme(), "http" | "https") && url.path() == "/" => Ok(text.to_owned()),
+        Ok(url) if matches!(url.scheme(), "http" | "https") && url.path() == "/" => {
+            Ok(text.to_owned())
+        }
         _ => Err("expected https://HOST:PORT or http://HOST:PORT"),
     }
 }
@@ -208,7 +222,12 @@ impl Args {
     }
 
     /// The address that others use: of `--advertise-…`, else of this master's `--member`, else where it listens.
-    fn address(&self, advertised: Option<&String>, of: impl Fn(&Member) -> &String, listen: SocketAddr) -> String {
+    fn address(
+        &self,
+        advertised: Option<&String>,
+        of: impl Fn(&Member) -> &String,
+        listen: SocketAddr,
+    ) -> String {
         let first = self.members.iter().find(|m| m.0.name == self.name).map(|m| of(&m.0));
         advertised.or(first).cloned().unwrap_or_else(|| listen.to_string())
     }
@@ -226,7 +245,11 @@ impl Args {
         }
         let api = self.api_address();
         let host = format!("//{}:", api.rsplit_once(':').map_or(api.as_str(), |(host, _)| host));
-        self.etcd_listen.as_deref().unwrap_or_default().replace("//0.0.0.0:", &host).replace("//[::]:", &host)
+        self.etcd_listen
+            .as_deref()
+            .unwrap_or_default()
+            .replace("//0.0.0.0:", &host)
+            .replace("//[::]:", &host)
     }
 
     /// For clients of the API.
@@ -243,7 +266,9 @@ mod tests {
 
     fn etcd_url(flags: &str) -> Option<String> {
         let line = format!("server --name=m1 --cluster-id=c --data-dir=d --tls-dir=t {flags}");
-        let matches = Args::augment_args(clap::Command::new("server")).try_get_matches_from(line.split(' ')).ok()?;
+        let matches = Args::augment_args(clap::Command::new("server"))
+            .try_get_matches_from(line.split(' '))
+            .ok()?;
         Some(Args::from_arg_matches(&matches).ok()?.etcd_url())
     }
 
@@ -252,10 +277,19 @@ mod tests {
         for (flags, expected) in [
             ("--member=1=m1,p:1,a:2", Some("")),
             ("--member=1=m1,p:1,a:2 --etcd-listen=https://0.0.0.0:3", Some("https://a:3")),
-            ("--member=1=m1,p:1,a:2,https://e:4 --etcd-listen=https://0.0.0.0:3", Some("https://e:4")),
-            ("--join=j:2 --advertise-api=[fd00::1]:2 --etcd-listen=https://[::]:3", Some("https://[fd00::1]:3")),
+            (
+                "--member=1=m1,p:1,a:2,https://e:4 --etcd-listen=https://0.0.0.0:3",
+                Some("https://e:4"),
+            ),
+            (
+                "--join=j:2 --advertise-api=[fd00::1]:2 --etcd-listen=https://[::]:3",
+                Some("https://[fd00::1]:3"),
+            ),
             ("--join=j:2 --etcd-listen=https://10.0.0.0:3", Some("https://10.0.0.0:3")),
-            ("--join=j:2 --etcd-listen=https://0.0.0.0:3 --advertise-etcd=https://e:4", Some("https://e:4")),
+            (
+                "--join=j:2 --etcd-listen=https://0.0.0.0:3 --advertise-etcd=https://e:4",
+                Some("https://e:4"),
+            ),
             ("--join=j:2 --etcd-listen=https://0.0.0.0:3 --advertise-etcd=e:4", None),
         ] {
             assert_eq!(etcd_url(flags).as_deref(), expected, "{flags}");

@@ -27,7 +27,9 @@ pub(crate) async fn choose(args: &Args) -> Vec<String> {
         return Vec::new();
     }
     let masters = known_masters(args);
-    let Ok(tls) = read_file(&args.tls_dir.join("ca.crt")).and_then(|ca_pem| tls::anonymous_client(&ca_pem)) else {
+    let Ok(tls) =
+        read_file(&args.tls_dir.join("ca.crt")).and_then(|ca_pem| tls::anonymous_client(&ca_pem))
+    else {
         // Only joining brings certificates.
         return masters;
     };
@@ -48,7 +50,10 @@ fn known_masters(args: &Args) -> Vec<String> {
 
     let mut addresses = Vec::new();
     for member in known {
-        if member.name != args.name && !member.api_address.is_empty() && !addresses.contains(&member.api_address) {
+        if member.name != args.name
+            && !member.api_address.is_empty()
+            && !addresses.contains(&member.api_address)
+        {
             addresses.push(member.api_address);
         }
     }

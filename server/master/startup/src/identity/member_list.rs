@@ -48,12 +48,19 @@ impl MemberList {
                 Value::Null
             }
             Err(error) => {
-                let advice = "start this master with --join in place of --member, and delete the file";
-                return Err(error.context(format!("{} is unreadable; if its cluster exists, {advice}", path.display())));
+                let advice =
+                    "start this master with --join in place of --member, and delete the file";
+                return Err(error.context(format!(
+                    "{} is unreadable; if its cluster exists, {advice}",
+                    path.display()
+                )));
             }
         };
         // A second restore of one backup has the same birth and will get the same id, but its log is new.
-        if !has_id && identity.is_some() && content["owner"]["birth"] == owner(identity.as_ref())["birth"] {
+        if !has_id
+            && identity.is_some()
+            && content["owner"]["birth"] == owner(identity.as_ref())["birth"]
+        {
             content["stored"] = Value::Null;
             write_durably(&path, &format!("{content}\n"))?;
         }
@@ -68,8 +75,13 @@ impl MemberList {
         let cluster_id = content["clusterId"].as_str().unwrap_or_default();
         // A restored or recovered data directory belongs to a new cluster. One that has only waited belongs to none.
         let is_same_cluster = match &identity {
-            Some(identity) if has_id || config.data_dir.join("state").exists() => identity.cluster == cluster_id,
-            _ => content["configuredClusterId"] == config.cluster_id.as_str() || config.cluster_id == cluster_id,
+            Some(identity) if has_id || config.data_dir.join("state").exists() => {
+                identity.cluster == cluster_id
+            }
+            _ => {
+                content["configuredClusterId"] == config.cluster_id.as_str()
+                    || config.cluster_id == cluster_id
+            }
         };
         if cluster_id.is_empty() || !is_same_cluster {
             return Ok(list);
@@ -141,7 +153,8 @@ fn members(content: &Value, founders: &[Member]) -> Vec<MemberReport> {
         return listed;
     }
     let peers: Vec<String> = api_json::from_value(content["peers"].clone()).unwrap_or_default();
-    let has_grown = peers.iter().any(|peer| founders.iter().all(|founder| founder.peer_address != *peer));
+    let has_grown =
+        peers.iter().any(|peer| founders.iter().all(|founder| founder.peer_address != *peer));
     if has_grown { Vec::new() } else { founders.iter().cloned().map(Into::into).collect() }
 }
 
@@ -152,7 +165,10 @@ pub(super) fn read_members(directory: &Path, name: &str) -> Vec<MemberReport> {
 
 /// The data directory that a recorded position belongs to. Ids and births have 64 bits, which JSON's numbers may not.
 fn owner(identity: Option<&Identity>) -> Value {
-    identity.map_or(Value::Null, |known| json!({"member": known.member.to_string(), "birth": known.birth.to_string()}))
+    identity.map_or(
+        Value::Null,
+        |known| json!({"member": known.member.to_string(), "birth": known.birth.to_string()}),
+    )
 }
 
 /// The position that a list records for this data directory. Lists of releases up to 0.3.0 have none.
@@ -177,7 +193,8 @@ async fn write(path: PathBuf, text: String) -> Result<()> {
 
 fn write_durably(path: &Path, text: &str) -> Result<()> {
     trireme_pki::write_public(path, text.as_bytes())?;
-    let synced = std::fs::File::open(path.with_file_name(".")).and_then(|directory| directory.sync_all());
+    let synced =
+        std::fs::File::open(path.with_file_name(".")).and_then(|directory| directory.sync_all());
     synced.with_context(|| format!("syncing the directory of {}", path.display()))
 }
 
@@ -187,7 +204,8 @@ mod tests {
 
     #[test]
     fn founders_stand_in_only_for_a_list_without_others() {
-        let founders = ["a:1", "b:1"].map(|address| Member { peer_address: address.to_owned(), ..Member::default() });
+        let founders = ["a:1", "b:1"]
+            .map(|address| Member { peer_address: address.to_owned(), ..Member::default() });
         for (content, expected) in [
             (Value::Null, 2),
             (json!({"peers": ["b:1"]}), 2),

@@ -26,8 +26,9 @@ impl MemberIdentity {
     /// By the `--member` of this master's name.
     pub(super) fn of_first_member(args: &Args) -> Result<Self> {
         let id = args.members.iter().find(|m| m.0.name == args.name).map(|m| m.0.id);
-        let id =
-            id.with_context(|| format!("--name {} is not one of the members; to join them, give --join", args.name))?;
+        let id = id.with_context(|| {
+            format!("--name {} is not one of the members; to join them, give --join", args.name)
+        })?;
         Ok(Self { id, cluster_id: args.cluster_id.clone().unwrap_or_default() })
     }
 
@@ -54,7 +55,8 @@ impl MemberIdentity {
             lacks_data: watch::channel(Some("its data directory is empty".to_owned())).1,
         };
         let joining = port.beside(https_server::bind(args.api_listen), trireme_join::run(&options));
-        let joined = systemd::waiting_for_peers("waiting to join the cluster", Box::pin(joining)).await?;
+        let joined =
+            systemd::waiting_for_peers("waiting to join the cluster", Box::pin(joining)).await?;
         Ok(Self { id: joined.id, cluster_id: joined.cluster_id })
     }
 }

@@ -59,10 +59,17 @@ impl WaitingPort<'_> {
         let why = self.lacks_data.wait_for(Option::is_some).await?.clone().unwrap_or_default();
 
         let credentials = self.files.read()?;
-        let (_, tls) =
-            watch::channel(ApiTls::build(&credentials.ca_pem, &credentials.api, &ClientAuthorities::default())?);
-        let master =
-            WaitingMaster { name: self.name.to_owned(), why, members: self.members, identity: credentials.identity() };
+        let (_, tls) = watch::channel(ApiTls::build(
+            &credentials.ca_pem,
+            &credentials.api,
+            &ClientAuthorities::default(),
+        )?);
+        let master = WaitingMaster {
+            name: self.name.to_owned(),
+            why,
+            members: self.members,
+            identity: credentials.identity(),
+        };
         let without_quorum = CatchUpGate::of(watch::channel(StoreStatus::default()).1);
         let routes = waiting::router(master);
         Ok(tokio::spawn(https_server::serve(

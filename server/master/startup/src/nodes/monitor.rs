@@ -92,7 +92,10 @@ impl Monitor {
         tracing::info!(node = tunnel.node, "the node's peers reach it, and it is monitored");
         let mut ended_at = None;
         while tunnel.is_open() || ended_at.get_or_insert_with(Instant::now).elapsed() < AFTER_END {
-            if timeout(LONG_PAUSE, leads.wait_for(|leads| *leads)).await.is_ok_and(|led| led.is_ok()) {
+            if timeout(LONG_PAUSE, leads.wait_for(|leads| *leads))
+                .await
+                .is_ok_and(|led| led.is_ok())
+            {
                 follow_heartbeats(&tunnel, &leads).await;
             }
             let is_suspected = *leads.borrow();
@@ -118,18 +121,28 @@ impl Monitor {
     /// Whether each peer that answers reaches a node.
     async fn ask_peers(&self, name: &str) -> Vec<bool> {
         let peers = self.tunnels.peers_of(name, PEERS_MAX);
-        let Some(address) = peers.first().and_then(|_| probe_address(&self.node(name)?.0)) else { return Vec::new() };
-        let answers = join_all(peers.iter().map(|peer| timeout(ANSWER_LIMIT, peer.reaches(address)))).await;
+        let Some(address) = peers.first().and_then(|_| probe_address(&self.node(name)?.0)) else {
+            return Vec::new();
+        };
+        let answers =
+            join_all(peers.iter().map(|peer| timeout(ANSWER_LIMIT, peer.reaches(address)))).await;
         answers.into_iter().filter_map(|answer| answer.ok().flatten()).collect()
     }
 
     /// Whether a node's agent answers through the tunnel of any master.
     async fn is_heard(&self, name: &str) -> bool {
-        let (members, path) = (self.store.status().borrow().members.clone(), &AgentTunnels::path_of(name));
+        let (members, path) =
+            (self.store.status().borrow().members.clone(), &AgentTunnels::path_of(name));
         let ask = |address: String| async move {
-            timeout(ANSWER_LIMIT, self.masters.client(&address).ok()?.get(path)).await.ok()?.ok()?.as_bool()
+            timeout(ANSWER_LIMIT, self.masters.client(&address).ok()?.get(path))
+                .await
+                .ok()?
+                .ok()?
+                .as_bool()
         };
-        join_all(members.into_iter().map(|member| ask(member.api_address))).await.contains(&Some(true))
+        join_all(members.into_iter().map(|member| ask(member.api_address)))
+            .await
+            .contains(&Some(true))
     }
 
     async fn mark_if_dead(&self, node: &Node, revision: Revision) {
@@ -140,12 +153,19 @@ impl Monitor {
         if is_dead(&peers, is_heard) {
             match self.mark_unknown(node, revision, epoch).await {
                 Ok(()) => tracing::warn!(node = name, "neither masters nor peers reach the node"),
-                Err(status) => tracing::debug!(node = name, error = status.message, "cannot mark the node"),
+                Err(status) => {
+                    tracing::debug!(node = name, error = status.message, "cannot mark the node")
+                }
             }
         }
     }
 
-    async fn mark_unknown(&self, node: &Node, revision: Revision, epoch: Epoch) -> Result<(), Status> {
+    async fn mark_unknown(
+        &self,
+        node: &Node,
+        revision: Revision,
+        epoch: Epoch,
+    ) -> Result<(), Status> {
         let (name, component) = (node.metadata().name(), "node-lifecycle-controller");
         let caller = Caller {
             identity: Identity::component("node-controller"),
@@ -154,10 +174,22 @@ impl Monitor {
             deadline: Instant::now() + WRITE_LIMIT,
             trusted: false,
         };
-        let conditions = server_manager::suspected_conditions(node, trireme_process::clock::now_us());
+        let conditions =
+            server_manager::suspected_conditions(node, trireme_process::clock::now_us());
         let patch = typed!(Node { status: { conditions } }).into_json();
-        let address = Address { group: "", plural: NODE.plural, namespace: String::new(), name: name.to_owned() };
-        self.api.call(&caller, &address, Verb::Merge { subresource: "status", patch, at: Some(revision) }).await?;
+        let address = Address {
+            group: "",
+            plural: NODE.plural,
+            namespace: String::new(),
+            name: name.to_owned(),
+        };
+        self.api
+            .call(
+                &caller,
+                &address,
+                Verb::Merge { subresource: "status", patch, at: Some(revision) },
+            )
+            .await?;
         let event = EventReport {
             kind: NODE.kind.to_owned(),
             api_version: "v1".to_owned(),
@@ -166,7 +198,9 @@ impl Monitor {
             uid: node.metadata().uid().to_owned(),
             severity: "Normal".to_owned(),
             reason: "NodeNotReady".to_owned(),
-            message: format!("Node {name} status is now: NodeNotReady. Neither the masters nor its peers reach it"),
+            message: format!(
+                "Node {name} status is now: NodeNotReady. Neither the masters nor its peers reach it"
+            ),
             component: component.to_owned(),
         };
         self.api.report(&caller, &event).await
@@ -188,9 +222,11 @@ fn is_dead(peers_reach: &[bool], is_heard: bool) -> bool {
 
 /// The node's port, unless its address would lead a peer to itself or to a cloud's metadata.
 fn probe_address(node: &Node) -> Option<SocketAddr> {
-    let host = node.status().addresses().iter().find(|address| address.type_() == "InternalIP")?.address();
+    let host =
+        node.status().addresses().iter().find(|address| address.type_() == "InternalIP")?.address();
     let port = u16::try_from(node.status().daemon_endpoints().kubelet_endpoint().port()?).ok()?;
-    let peer = Peer { host: host.to_owned(), port, node: None, is_claimed: true, tls: None, proxy: None };
+    let peer =
+        Peer { host: host.to_owned(), port, node: None, is_claimed: true, tls: None, proxy: None };
     host.parse::<IpAddr>().ok().filter(|ip| peer.allows(*ip)).map(|ip| SocketAddr::new(ip, port))
 }
 
@@ -213,9 +249,12 @@ mod tests {
 
     #[test]
     fn peers_probe_no_address_of_their_own() {
-        for (address, expected) in
-            [("192.0.2.5", Some("192.0.2.5:10250")), ("127.0.0.1", None), ("fe80::1", None), ("n1", None)]
-        {
+        for (address, expected) in [
+            ("192.0.2.5", Some("192.0.2.5:10250")),
+            ("127.0.0.1", None),
+            ("fe80::1", None),
+            ("n1", None),
+        ] {
             let node = typed!(Node {
                 status: { addresses: [{ type: "InternalIP", address }], daemon_endpoints: { kubelet_endpoint: { port: 10250 } } },
             });

@@ -52,8 +52,19 @@ pub(super) fn read_context(path: &Path, name: Option<&str>, has_terminal: bool) 
     Ok(Webhook {
         trust,
         server_name: cluster.tls_server_name.clone(),
-        credentials: user::read(path, config.user(&context.user).unwrap_or_default(), &cluster, has_terminal)?,
-        proxy: cluster.proxy_url.as_deref().map(proxy).transpose().context("proxy-url")?.map(Arc::new),
+        credentials: user::read(
+            path,
+            config.user(&context.user).unwrap_or_default(),
+            &cluster,
+            has_terminal,
+        )?,
+        proxy: cluster
+            .proxy_url
+            .as_deref()
+            .map(proxy)
+            .transpose()
+            .context("proxy-url")?
+            .map(Arc::new),
         ..Webhook::new(&cluster.server)
     })
 }
@@ -61,10 +72,14 @@ pub(super) fn read_context(path: &Path, name: Option<&str>, has_terminal: bool) 
 fn read_users(path: &Path) -> Result<WebhookUsers> {
     let config = parse(path)?;
     let users = config.users().into_iter().map(|(name, user)| {
-        let credentials = user::read(path, user, &Cluster::default(), false).with_context(|| format!("user {name}"))?;
+        let credentials = user::read(path, user, &Cluster::default(), false)
+            .with_context(|| format!("user {name}"))?;
         Ok((name, credentials))
     });
-    Ok(WebhookUsers { by_name: users.collect::<Result<_>>()?, current: config.context(None).unwrap_or_default().user })
+    Ok(WebhookUsers {
+        by_name: users.collect::<Result<_>>()?,
+        current: config.context(None).unwrap_or_default().user,
+    })
 }
 
 fn parse(path: &Path) -> Result<Kubeconfig> {
@@ -90,16 +105,25 @@ mod tests {
     }
 
     async fn header(webhook: &Webhook) -> String {
-        webhook.credentials.credentials().await.map_or_else(|error| error.to_string(), |own| own.authorization.unwrap())
+        webhook
+            .credentials
+            .credentials()
+            .await
+            .map_or_else(|error| error.to_string(), |own| own.authorization.unwrap())
     }
 
     #[test]
     fn a_proxy_url_is_checked_when_it_is_read() {
         let directory = tempfile::tempdir().unwrap();
-        let proxy = |url: &str| webhook(directory.path(), &format!("proxy-url: '{url}'"), "{}").map(|read| read.proxy);
+        let proxy = |url: &str| {
+            webhook(directory.path(), &format!("proxy-url: '{url}'"), "{}").map(|read| read.proxy)
+        };
         let expected = Proxy("socks5://a:b%40c@[::1]".to_owned());
         assert_eq!(proxy("socks5://a:b%40c@[::1]").unwrap(), Some(Arc::new(expected)));
-        assert!(format!("{:#}", proxy("ftp://proxy.test").unwrap_err()).starts_with("proxy-url: unsupported scheme"));
+        assert!(
+            format!("{:#}", proxy("ftp://proxy.test").unwrap_err())
+                .starts_with("proxy-url: unsupported scheme")
+        );
     }
 
     #[tokio::test]
@@ -116,12 +140,18 @@ mod tests {
     #[tokio::test]
     async fn a_plugin_runs_again_when_its_token_expires_or_is_refused() {
         let directory = tempfile::tempdir().unwrap();
-        let (answer, version) = (directory.path().join("answer"), "client.authentication.k8s.io/v1");
+        let (answer, version) =
+            (directory.path().join("answer"), "client.authentication.k8s.io/v1");
         let answer_with = |status: &str| {
-            let credential = format!(r#"{{"apiVersion":"{version}","kind":"ExecCredential","status":{status}}}"#);
+            let credential = format!(
+                r#"{{"apiVersion":"{version}","kind":"ExecCredential","status":{status}}}"#
+            );
             std::fs::write(&answer, credential).unwrap();
         };
-        let user = format!("{{exec: {{apiVersion: {version}, command: cat, args: ['{}']}}}}", answer.display());
+        let user = format!(
+            "{{exec: {{apiVersion: {version}, command: cat, args: ['{}']}}}}",
+            answer.display()
+        );
         let webhook = webhook(directory.path(), "", &user).unwrap();
         answer_with(r#"{"token":"a","expirationTimestamp":"2001-01-01T00:00:00Z"}"#);
         assert_eq!(header(&webhook).await, "Bearer a");

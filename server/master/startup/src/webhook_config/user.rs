@@ -44,7 +44,8 @@ pub(super) fn read(
         }
         _ => None,
     };
-    let expires_at = if plugin.is_some() { SystemTime::UNIX_EPOCH } else { SystemTime::now() + FILES_TTL };
+    let expires_at =
+        if plugin.is_some() { SystemTime::UNIX_EPOCH } else { SystemTime::now() + FILES_TTL };
     let known = Mutex::new((credentials, Some(expires_at)));
     Ok(Arc::new(UserCredentials { user, plugin, known, is_refused: AtomicBool::new(false) }))
 }
@@ -58,7 +59,9 @@ fn of_files(user: &User) -> Result<Credentials> {
     let authorization = match (user.read_token()?, user.username.as_str(), user.password.as_str()) {
         (Some(token), ..) => Some(format!("Bearer {token}")),
         (None, "", "") => None,
-        (None, name, password) => Some(format!("Basic {}", STANDARD.encode(format!("{name}:{password}")))),
+        (None, name, password) => {
+            Some(format!("Basic {}", STANDARD.encode(format!("{name}:{password}"))))
+        }
     };
     Ok(Credentials { certificate, authorization })
 }
@@ -71,8 +74,9 @@ impl CredentialSource for UserCredentials {
                 known.1 = Some(SystemTime::UNIX_EPOCH);
             }
             if known.1.is_some_and(|expires_at| expires_at <= SystemTime::now()) {
-                let failed =
-                    |error: anyhow::Error| DialError::Configuration(format!("getting credentials: exec: {error:#}"));
+                let failed = |error: anyhow::Error| {
+                    DialError::Configuration(format!("getting credentials: exec: {error:#}"))
+                };
                 *known = match &self.plugin {
                     Some(plugin) => plugin.run().await.map_err(failed)?,
                     // Files that are being replaced leave the last credentials in use.

@@ -12,7 +12,8 @@ use clap::{Arg, ArgAction, Args as _, Command};
 
 /// The flag that names the file.
 pub const FLAG: &str = "kubelet-config";
-const TYPE: [(&str, &str); 2] = [("apiVersion", "kubelet.config.k8s.io/v1beta1"), ("kind", "KubeletConfiguration")];
+const TYPE: [(&str, &str); 2] =
+    [("apiVersion", "kubelet.config.k8s.io/v1beta1"), ("kind", "KubeletConfiguration")];
 
 /// What a file says.
 #[derive(Debug, Default)]
@@ -46,9 +47,10 @@ pub fn is_one(text: &[u8]) -> bool {
 pub fn read(path: &Path, command: &Command) -> KubeletConfig {
     match std::fs::read(path) {
         Ok(text) => translate(path, &text, command),
-        Err(error) => {
-            KubeletConfig { errors: vec![format!("{}: {error}", path.display())], ..KubeletConfig::default() }
-        }
+        Err(error) => KubeletConfig {
+            errors: vec![format!("{}: {error}", path.display())],
+            ..KubeletConfig::default()
+        },
     }
 }
 
@@ -64,7 +66,10 @@ fn translate(path: &Path, text: &[u8], command: &Command) -> KubeletConfig {
     match yaml::read(text, PlainScalars::Typed) {
         Err(why) => reader.config.errors.push(format!("{}: {why}", path.display())),
         Ok(read) => {
-            reader.config.errors.extend(read.duplicates.iter().map(|again| format!("{}: {again}", path.display())));
+            reader
+                .config
+                .errors
+                .extend(read.duplicates.iter().map(|again| format!("{}: {again}", path.display())));
             reader.document(&read.value);
         }
     }
@@ -80,14 +85,18 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn document(&mut self, document: &Value) {
-        for (key, expected) in TYPE.into_iter().filter(|(key, expected)| entry(document, key) != Some(expected)) {
+        for (key, expected) in
+            TYPE.into_iter().filter(|(key, expected)| entry(document, key) != Some(expected))
+        {
             self.error(key, &format!("{expected} is expected"));
         }
         let mut merges = false;
         for (key, value) in document.as_object().into_iter().flat_map(|fields| fields.iter()) {
             match &**key {
                 "apiVersion" | "kind" => {}
-                "mergeDefaultEvictionSettings" if value.is_boolean() => merges = value.as_bool() == Some(true),
+                "mergeDefaultEvictionSettings" if value.is_boolean() => {
+                    merges = value.as_bool() == Some(true)
+                }
                 "mergeDefaultEvictionSettings" => self.error(key, "true or false is expected"),
                 field => self.field(field, value),
             }
@@ -101,16 +110,17 @@ impl<'a> Reader<'a> {
         let known = || fields::ALL.split_whitespace();
         if known().any(|name| name.strip_prefix(field).is_some_and(|rest| rest.starts_with('.'))) {
             return match value {
-                Value::Object(inner) => {
-                    inner.iter().for_each(|(key, value)| self.field(&format!("{field}.{key}"), value))
-                }
+                Value::Object(inner) => inner
+                    .iter()
+                    .for_each(|(key, value)| self.field(&format!("{field}.{key}"), value)),
                 Value::Null => {}
                 _ => self.error(field, "a mapping is expected"),
             };
         }
         if !known().any(|name| name == field) {
-            let near =
-                known().find(|name| plain(name).starts_with(&plain(field)) || plain(field).starts_with(&plain(name)));
+            let near = known().find(|name| {
+                plain(name).starts_with(&plain(field)) || plain(field).starts_with(&plain(name))
+            });
             let hint = near.map_or_else(String::new, |name| format!("; did you mean {name}?"));
             return self.error(field, &format!("there is no such field{hint}"));
         }
@@ -124,24 +134,42 @@ impl<'a> Reader<'a> {
             return;
         }
         match self.flag(field) {
-            Some(flag) => match self.values(field, value, matches!(flag.get_action(), ArgAction::Append)) {
-                Ok(values) => {
-                    let flag = flag.get_long().unwrap_or_default().to_owned();
-                    self.config.settings.push(Setting { flag, place: self.place(field), values });
+            Some(flag) => {
+                match self.values(field, value, matches!(flag.get_action(), ArgAction::Append)) {
+                    Ok(values) => {
+                        let flag = flag.get_long().unwrap_or_default().to_owned();
+                        self.config.settings.push(Setting {
+                            flag,
+                            place: self.place(field),
+                            values,
+                        });
+                    }
+                    Err(why) => self.error(field, why),
                 }
-                Err(why) => self.error(field, why),
-            },
+            }
             None if word(value).is_some_and(|word| fields::FIXED.contains(&(field, &word))) => {}
             None => self.config.warnings.push(format!("{}: it has no effect", self.place(field))),
         }
     }
 
     fn flag(&self, field: &str) -> Option<&'a Arg> {
-        let name = plain(fields::RENAMED.iter().find(|(known, _)| *known == field).map_or(field, |(_, flag)| flag));
-        self.command.get_arguments().find(|arg| arg.get_long().is_some_and(|long| plain(long) == name))
+        let name = plain(
+            fields::RENAMED
+                .iter()
+                .find(|(known, _)| *known == field)
+                .map_or(field, |(_, flag)| flag),
+        );
+        self.command
+            .get_arguments()
+            .find(|arg| arg.get_long().is_some_and(|long| plain(long) == name))
     }
 
-    fn values(&mut self, field: &str, value: &Value, takes_many: bool) -> Result<Vec<String>, &'static str> {
+    fn values(
+        &mut self,
+        field: &str,
+        value: &Value,
+        takes_many: bool,
+    ) -> Result<Vec<String>, &'static str> {
         if !takes_many {
             let word = word(value).ok_or("a single value is expected")?;
             return Ok(vec![match field {
@@ -152,20 +180,31 @@ impl<'a> Reader<'a> {
             }]);
         }
         match value {
-            Value::Array(taints) if field == "registerWithTaints" => {
-                taints.iter().map(taint).collect::<Option<_>>().ok_or("each taint needs a key and an effect")
-            }
-            Value::Array(items) => {
-                items.iter().map(word).collect::<Option<_>>().ok_or("a list of single values is expected")
-            }
+            Value::Array(taints) if field == "registerWithTaints" => taints
+                .iter()
+                .map(taint)
+                .collect::<Option<_>>()
+                .ok_or("each taint needs a key and an effect"),
+            Value::Array(items) => items
+                .iter()
+                .map(word)
+                .collect::<Option<_>>()
+                .ok_or("a list of single values is expected"),
             Value::Object(entries) => {
-                let (sign, mut words) =
-                    (if matches!(field, "evictionHard" | "evictionSoft") { '<' } else { '=' }, Vec::new());
+                let (sign, mut words) = (
+                    if matches!(field, "evictionHard" | "evictionSoft") { '<' } else { '=' },
+                    Vec::new(),
+                );
                 for (key, value) in entries.iter() {
                     if fields::IDLE_KEYS.contains(&&**key) {
-                        self.config.warnings.push(format!("{}: {key} has no effect", self.place(field)));
+                        self.config
+                            .warnings
+                            .push(format!("{}: {key} has no effect", self.place(field)));
                     } else {
-                        words.push(format!("{key}{sign}{}", word(value).ok_or("each key needs a single value")?));
+                        words.push(format!(
+                            "{key}{sign}{}",
+                            word(value).ok_or("each key needs a single value")?
+                        ));
                     }
                 }
                 Ok(if words.is_empty() && field == "evictionHard" {
@@ -181,8 +220,16 @@ impl<'a> Reader<'a> {
     /// Adds the default hard threshold of each signal that the file leaves out.
     fn add_default_thresholds(&mut self) {
         let Some(flag) = self.flag("evictionHard") else { return };
-        let Some(given) = self.config.settings.iter_mut().find(|it| Some(&*it.flag) == flag.get_long()) else { return };
-        let defaults = flag.get_default_values().iter().filter_map(|all| all.to_str()).flat_map(|all| all.split(','));
+        let Some(given) =
+            self.config.settings.iter_mut().find(|it| Some(&*it.flag) == flag.get_long())
+        else {
+            return;
+        };
+        let defaults = flag
+            .get_default_values()
+            .iter()
+            .filter_map(|all| all.to_str())
+            .flat_map(|all| all.split(','));
         for default in defaults {
             if given.values.iter().all(|own| own.split('<').next() != default.split('<').next()) {
                 given.values.push(default.to_owned());
@@ -210,7 +257,9 @@ fn is_unset(value: &Value) -> bool {
         Value::Null => true,
         Value::Array(items) => items.is_empty(),
         // A key with a dot is a signal, for which 0 is a value.
-        Value::Object(entries) => entries.iter().all(|(key, value)| !key.contains('.') && is_unset(value)),
+        Value::Object(entries) => {
+            entries.iter().all(|(key, value)| !key.contains('.') && is_unset(value))
+        }
         _ => word(value).is_some_and(|word| matches!(&*word, "" | "0" | "0s")),
     }
 }
@@ -228,5 +277,10 @@ fn entry<'a>(mapping: &'a Value, key: &str) -> Option<&'a str> {
 }
 
 fn taint(taint: &Value) -> Option<String> {
-    Some(format!("{}={}:{}", entry(taint, "key")?, entry(taint, "value").unwrap_or_default(), entry(taint, "effect")?))
+    Some(format!(
+        "{}={}:{}",
+        entry(taint, "key")?,
+        entry(taint, "value").unwrap_or_default(),
+        entry(taint, "effect")?
+    ))
 }

@@ -43,7 +43,11 @@ impl Recorder {
         Self(sender)
     }
 
-    pub fn of<'a>(&'a self, pod: &'a Pod, container: impl Into<Option<Container<'a>>>) -> ContainerEvents<'a> {
+    pub fn of<'a>(
+        &'a self,
+        pod: &'a Pod,
+        container: impl Into<Option<Container<'a>>>,
+    ) -> ContainerEvents<'a> {
         ContainerEvents { recorder: self, pod, container: container.into() }
     }
 
@@ -70,7 +74,8 @@ impl ContainerEvents<'_> {
         let [namespace, name, uid] = [metadata.namespace(), metadata.name(), metadata.uid()];
         let message: String = message.chars().take(MESSAGE_MAX).collect();
         tracing::debug!(namespace, name, reason, "{message}");
-        let mut object = typed!(ObjectReference { api_version: "v1", kind: "Pod", namespace, name, uid });
+        let mut object =
+            typed!(ObjectReference { api_version: "v1", kind: "Pod", namespace, name, uid });
         if let Some(container) = self.container {
             object.set_field_path(container.field_path());
         }
@@ -87,8 +92,11 @@ async fn write(client: Client, node: String, mut events: mpsc::Receiver<Event>) 
             known.clear();
         }
         let now_us = now_us();
-        let series =
-            known.entry(event.json().to_string()).or_insert(Series { first_us: now_us, written_us: 0, count: 0 });
+        let series = known.entry(event.json().to_string()).or_insert(Series {
+            first_us: now_us,
+            written_us: 0,
+            count: 0,
+        });
         series.count += 1;
         if series.count > BURST && now_us < series.written_us + REPEAT_PERIOD_US {
             continue;
@@ -103,7 +111,8 @@ async fn write(client: Client, node: String, mut events: mpsc::Receiver<Event>) 
             last_timestamp: Time::at(now_us),
             count: series.count,
         );
-        if series.count == 1 || client.merge(&format!("{path}/{name}"), event.json()).await.is_err() {
+        if series.count == 1 || client.merge(&format!("{path}/{name}"), event.json()).await.is_err()
+        {
             let _ = client.create(&path, event.json()).await;
         }
     }

@@ -23,7 +23,8 @@ pub fn pod_path(pod: &Pod) -> String {
 
 /// Removes a pod from the API at once, but no successor of the same name.
 pub async fn delete_pod(client: &api_kube::Client, pod: &Pod) -> Result<Value, api_kube::Error> {
-    let options = typed!(DeleteOptions { grace_period_seconds: 0, preconditions: { uid: uid(pod) } });
+    let options =
+        typed!(DeleteOptions { grace_period_seconds: 0, preconditions: { uid: uid(pod) } });
     client.delete(&pod_path(pod), options.json()).await
 }
 
@@ -67,5 +68,8 @@ pub async fn request_token(
             bound_object_ref: { api_version: "v1", kind: "Pod", name: pod.metadata().name(), uid: uid(pod) },
         },
     });
-    client.create(&format!("{}/token", account_path(pod)), request.json()).await.map(TokenRequest::from_json)
+    client
+        .create(&format!("{}/token", account_path(pod)), request.json())
+        .await
+        .map(TokenRequest::from_json)
 }

@@ -24,8 +24,12 @@ impl Services {
                 let change = reflector.next().await;
                 sender.send_modify(|known| match change {
                     Change::Replaced(all) => *known = Some(all.iter().map(entry).collect()),
-                    Change::Applied(service) => known.get_or_insert_default().extend([entry(&service)]),
-                    Change::Deleted(service) => drop(known.get_or_insert_default().remove(&entry(&service).0)),
+                    Change::Applied(service) => {
+                        known.get_or_insert_default().extend([entry(&service)])
+                    }
+                    Change::Deleted(service) => {
+                        drop(known.get_or_insert_default().remove(&entry(&service).0))
+                    }
                 });
             }
         });
@@ -35,11 +39,15 @@ impl Services {
     /// The services that a pod gets variables for. Only a static pod does not wait for the first list.
     pub async fn linked_to(&self, pod: &Pod) -> Vec<Service> {
         let mut receiver = self.0.clone();
-        let Ok(known) = receiver.wait_for(|known| known.is_some() || is_static(pod)).await else { return Vec::new() };
+        let Ok(known) = receiver.wait_for(|known| known.is_some() || is_static(pod)).await else {
+            return Vec::new();
+        };
         let Some(known) = known.as_ref() else { return Vec::new() };
-        let (namespace, links) = (pod.metadata().namespace(), pod.spec().enable_service_links().unwrap_or(true));
-        let own =
-            known.range((namespace.to_owned(), String::new())..).take_while(|(key, _)| links && key.0 == namespace);
+        let (namespace, links) =
+            (pod.metadata().namespace(), pod.spec().enable_service_links().unwrap_or(true));
+        let own = known
+            .range((namespace.to_owned(), String::new())..)
+            .take_while(|(key, _)| links && key.0 == namespace);
         let api = known.get(&("default".to_owned(), "kubernetes".to_owned()));
         api.into_iter().chain(own.map(|(_, service)| service)).cloned().collect()
     }

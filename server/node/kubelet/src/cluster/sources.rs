@@ -34,13 +34,21 @@ impl SourceCache {
     }
 
     /// Watches objects until the pod is released.
-    pub fn subscribe(&self, pod: &Pod, references: impl IntoIterator<Item = Reference>) -> Subscription {
+    pub fn subscribe(
+        &self,
+        pod: &Pod,
+        references: impl IntoIterator<Item = Reference>,
+    ) -> Subscription {
         let mut entries = self.entries.lock();
         let watched = references.into_iter().map(|reference| {
-            let name: String = url::form_urlencoded::byte_serialize(reference.name.as_bytes()).collect();
-            let path =
-                path_beside(pod, &format!("{}s?fieldSelector=metadata.name%3D{name}", reference.kind.singular()));
-            let (watched, readers) = entries.entry(path).or_insert_with_key(|path| (self.watch(path), BTreeSet::new()));
+            let name: String =
+                url::form_urlencoded::byte_serialize(reference.name.as_bytes()).collect();
+            let path = path_beside(
+                pod,
+                &format!("{}s?fieldSelector=metadata.name%3D{name}", reference.kind.singular()),
+            );
+            let (watched, readers) =
+                entries.entry(path).or_insert_with_key(|path| (self.watch(path), BTreeSet::new()));
             readers.insert(uid(pod).to_owned());
             (reference, watched.clone())
         });
@@ -75,9 +83,14 @@ impl Subscription {
         let mut sources = Sources::new();
         for (reference, watched) in &mut self.0 {
             let known = tokio::time::timeout(SYNC_LIMIT, watched.wait_for(Option::is_some)).await;
-            let object =
-                known.with_context(|| format!("reading {} {:?}", reference.kind.singular(), reference.name))??.clone();
-            sources.extend(object.filter(|object| !object.is_null()).map(|object| (reference.clone(), object)));
+            let object = known
+                .with_context(|| {
+                    format!("reading {} {:?}", reference.kind.singular(), reference.name)
+                })??
+                .clone();
+            sources.extend(
+                object.filter(|object| !object.is_null()).map(|object| (reference.clone(), object)),
+            );
         }
         Ok(sources)
     }
@@ -87,6 +100,9 @@ impl Subscription {
         if self.0.is_empty() {
             return std::future::pending().await;
         }
-        let _ = futures::future::select_all(self.0.values_mut().map(|watched| Box::pin(watched.changed()))).await;
+        let _ = futures::future::select_all(
+            self.0.values_mut().map(|watched| Box::pin(watched.changed())),
+        )
+        .await;
     }
 }

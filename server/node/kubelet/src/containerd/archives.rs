@@ -53,7 +53,11 @@ fn list(folder: &Path) -> Versions {
         if !files::name(&path).starts_with('.')
             && let Ok(file) = path.metadata()
         {
-            let version = Version { bytes: file.len(), modified_s: file.mtime(), modified_ns: file.mtime_nsec() };
+            let version = Version {
+                bytes: file.len(),
+                modified_s: file.mtime(),
+                modified_ns: file.mtime_nsec(),
+            };
             versions.insert(files::name(&path).to_owned(), version);
         }
     }
@@ -79,8 +83,10 @@ pub async fn keep_imported(context: Arc<Context>) {
     files::sync_in_background(&flags.root_dir.join("containerd"));
     let folder = flags.root_dir.join("images");
     let record = flags.root_dir.join(RECORD);
-    let mut imported: Imports = api_json::from_slice(&fs::read(&record).unwrap_or_default()).unwrap_or_default();
-    let mut attempted: Versions = imported.iter().map(|(name, import)| (name.clone(), import.version)).collect();
+    let mut imported: Imports =
+        api_json::from_slice(&fs::read(&record).unwrap_or_default()).unwrap_or_default();
+    let mut attempted: Versions =
+        imported.iter().map(|(name, import)| (name.clone(), import.version)).collect();
     for (name, import) in imported.iter_mut().filter(|(_, import)| import.image_ids.is_none()) {
         import.image_ids = read_image_ids(&folder.join(name)).await.ok();
     }
@@ -97,7 +103,9 @@ pub async fn keep_imported(context: Arc<Context>) {
 
         // All are read first, so that the reclaimer takes no image between its import and its record.
         let mut changed = Imports::new();
-        for (name, version) in present.iter().filter(|(name, version)| attempted.get(*name) != Some(version)) {
+        for (name, version) in
+            present.iter().filter(|(name, version)| attempted.get(*name) != Some(version))
+        {
             let image_ids = read_image_ids(&folder.join(name)).await.ok();
             changed.insert(name.clone(), Import { version: *version, image_ids });
         }
@@ -178,12 +186,22 @@ fn decompress(archive: &Path) -> Result<Option<(File, Child)>> {
     if name.ends_with(".tar") {
         return Ok(None);
     }
-    let found = DECOMPRESSORS.into_iter().find(|(_, endings)| endings.iter().any(|ending| name.ends_with(ending)));
-    let (decompressor, _) =
-        found.context("the name must end in .tar, .tar.gz, .tar.zst, .tar.xz, .tar.bz2 or .tar.lz4")?;
-    ensure!(program::is_installed(decompressor), "install the program {decompressor}, then touch the file");
+    let found = DECOMPRESSORS
+        .into_iter()
+        .find(|(_, endings)| endings.iter().any(|ending| name.ends_with(ending)));
+    let (decompressor, _) = found
+        .context("the name must end in .tar, .tar.gz, .tar.zst, .tar.xz, .tar.bz2 or .tar.lz4")?;
+    ensure!(
+        program::is_installed(decompressor),
+        "install the program {decompressor}, then touch the file"
+    );
     let mut command = Command::new(decompressor);
-    let mut child = command.arg("-dc").stdin(File::open(archive)?).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
+    let mut child = command
+        .arg("-dc")
+        .stdin(File::open(archive)?)
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
     let content = child.stdout.take().context("the decompressor has no output")?.into_owned_fd()?;
     Ok(Some((content.into(), child)))
 }
@@ -202,6 +220,9 @@ mod tests {
         imports.get_mut("a.tar").unwrap().image_ids.clone_from(&ids);
         let written = api_json::to_vec(&imports).unwrap();
         assert_eq!(all_image_ids(api_json::from_slice::<Imports>(&written).unwrap().values()), ids);
-        assert_eq!(api_json::from_slice::<Versions>(&written).unwrap(), api_json::from_slice(earlier).unwrap());
+        assert_eq!(
+            api_json::from_slice::<Versions>(&written).unwrap(),
+            api_json::from_slice(earlier).unwrap()
+        );
     }
 }

@@ -26,7 +26,9 @@ const HANDLERS: [(&str, &str, Option<&str>); 5] = [
 
 /// The folders in which handlers are looked for.
 pub fn search_path() -> Vec<PathBuf> {
-    std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).chain(FOLDERS.map(PathBuf::from)).collect()
+    std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
+        .chain(FOLDERS.map(PathBuf::from))
+        .collect()
 }
 
 /// A configuration with the handlers of `search_path`, and the `*.toml` of `drop_ins` in the order of their names.
@@ -37,15 +39,23 @@ pub fn extended(base: &str, search_path: &[PathBuf], drop_ins: &Path) -> Result<
         .try_fold(&mut config, |table, key| table.get_mut(key)?.as_table_mut())
         .context("the configuration has no runtimes")?;
     for (name, program, shim) in HANDLERS {
-        let Some(path) = search_path.iter().map(|folder| folder.join(program)).find(|path| path.is_file()) else {
+        let Some(path) =
+            search_path.iter().map(|folder| folder.join(program)).find(|path| path.is_file())
+        else {
             continue;
         };
-        let mut handler =
-            runtimes.get("runc").and_then(Value::as_table).filter(|_| shim.is_none()).cloned().unwrap_or_default();
+        let mut handler = runtimes
+            .get("runc")
+            .and_then(Value::as_table)
+            .filter(|_| shim.is_none())
+            .cloned()
+            .unwrap_or_default();
         let settings = match shim {
             // The machine's devices mean nothing to a sandbox with a kernel of its own.
             Some(kind) => {
-                format!("runtime_type = {kind:?}\nruntime_path = {path:?}\nprivileged_without_host_devices = true")
+                format!(
+                    "runtime_type = {kind:?}\nruntime_path = {path:?}\nprivileged_without_host_devices = true"
+                )
             }
             None => format!("options.BinaryName = {path:?}"),
         };
@@ -62,14 +72,21 @@ fn apply(config: &mut Table, file: &Path) -> Result<()> {
     let mut drop_in: Table = std::fs::read_to_string(file)?.parse()?;
     drop_in.remove("version");
     if let Some(plugins) = drop_in.get_mut("plugins").and_then(Value::as_table_mut) {
-        ensure!(!plugins.contains_key(CRI_IMAGES), "write the settings of {CRI_IMAGES} as in version 2, under {CRI}");
+        ensure!(
+            !plugins.contains_key(CRI_IMAGES),
+            "write the settings of {CRI_IMAGES} as in version 2, under {CRI}"
+        );
         if let Some(settings) = plugins.remove(CRI_RUNTIME) {
             merge(plugins, Table::from_iter([(CRI.to_owned(), settings)]));
         }
     }
     let own = |config: &Table| {
-        [config.get("root"), config.get("state"), config.get("grpc").and_then(|grpc| grpc.get("address"))]
-            .map(Option::<&Value>::cloned)
+        [
+            config.get("root"),
+            config.get("state"),
+            config.get("grpc").and_then(|grpc| grpc.get("address")),
+        ]
+        .map(Option::<&Value>::cloned)
     };
     let before = own(config);
     merge(config, drop_in);
@@ -107,9 +124,16 @@ mod tests {
             ("containerd-shim-runsc-v1", String::new()),
             (
                 "1.toml",
-                format!("[plugins.{CRI:?}.containerd]\ndefault_runtime_name = 'a'\nruntimes.crun.options.A = 1"),
+                format!(
+                    "[plugins.{CRI:?}.containerd]\ndefault_runtime_name = 'a'\nruntimes.crun.options.A = 1"
+                ),
             ),
-            ("2.toml", format!("version = 3\n[plugins.{CRI_RUNTIME:?}.containerd]\ndefault_runtime_name = 'crun'")),
+            (
+                "2.toml",
+                format!(
+                    "version = 3\n[plugins.{CRI_RUNTIME:?}.containerd]\ndefault_runtime_name = 'crun'"
+                ),
+            ),
         ] {
             fs::write(folder.path().join(name), text).unwrap();
         }
@@ -122,14 +146,19 @@ mod tests {
             [plugins.{CRI:?}.containerd]
             default_runtime_name = "crun""#
         );
-        assert_eq!(extended(BASE, &[folder.path().into()], folder.path()).unwrap(), expected.parse().unwrap());
+        assert_eq!(
+            extended(BASE, &[folder.path().into()], folder.path()).unwrap(),
+            expected.parse().unwrap()
+        );
     }
 
     #[test]
     fn a_bad_drop_in_is_named_with_its_fault() {
         let folder = tempfile::tempdir().unwrap();
         let images = format!("[plugins.{CRI_IMAGES:?}]");
-        for (text, fault) in [("[a", "line 1"), ("root = '/x'", "cannot be changed"), (&images, "as in version 2")] {
+        for (text, fault) in
+            [("[a", "line 1"), ("root = '/x'", "cannot be changed"), (&images, "as in version 2")]
+        {
             fs::write(folder.path().join("bad.toml"), text).unwrap();
             let error = format!("{:#}", extended(BASE, &[], folder.path()).unwrap_err());
             assert!(error.contains("bad.toml") && error.contains(fault), "{error}");

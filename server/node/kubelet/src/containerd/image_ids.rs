@@ -32,9 +32,13 @@ pub fn read(mut archive: impl Read) -> Result<BTreeSet<String>> {
         if header == [0; BLOCK] {
             return Ok(ids);
         }
-        let size = pax_size.take().or_else(|| parse_size(&header[SIZE])).context("it is not a tar archive")?;
+        let size = pax_size
+            .take()
+            .or_else(|| parse_size(&header[SIZE]))
+            .context("it is not a tar archive")?;
 
-        let mut entry = archive.by_ref().take(size.checked_next_multiple_of(BLOCK as u64).unwrap_or(size));
+        let mut entry =
+            archive.by_ref().take(size.checked_next_multiple_of(BLOCK as u64).unwrap_or(size));
         let mut content = Vec::new();
         if size <= CONFIG_MAX_BYTES {
             entry.by_ref().take(size).read_to_end(&mut content)?;
@@ -42,9 +46,12 @@ pub fn read(mut archive: impl Read) -> Result<BTreeSet<String>> {
         io::copy(&mut entry, &mut io::sink())?;
 
         if header[TYPE] == b'x' {
-            pax_size =
-                String::from_utf8_lossy(&content).lines().find_map(|line| line.split_once(" size=")?.1.parse().ok());
-        } else if api_json::from_slice::<Value>(&content).is_ok_and(|config| config.get("rootfs").is_some()) {
+            pax_size = String::from_utf8_lossy(&content)
+                .lines()
+                .find_map(|line| line.split_once(" size=")?.1.parse().ok());
+        } else if api_json::from_slice::<Value>(&content)
+            .is_ok_and(|config| config.get("rootfs").is_some())
+        {
             ids.insert(format!("sha256:{}", files::digest(&content)));
         }
     }
@@ -69,7 +76,8 @@ mod tests {
     fn configurations_are_found_behind_layers_of_any_size() {
         let expected = BTreeSet::from([format!("sha256:{}", files::digest(CONFIG))]);
         for bytes in [0, 1, BLOCK, 5 << 20] {
-            let archive = tar(&[("layer", &vec![7; bytes]), ("index.json", b"{}"), ("config", CONFIG)]);
+            let archive =
+                tar(&[("layer", &vec![7; bytes]), ("index.json", b"{}"), ("config", CONFIG)]);
             assert_eq!(read(&archive[..]).unwrap(), expected, "{bytes}");
         }
 

@@ -45,7 +45,8 @@ impl Containerd {
 
     /// Refuses a containerd that runs for another node.
     pub async fn check_owner(&self) -> Result<()> {
-        let ours = machine::read(config_path()).contains(&format!("{:?}", self.flags.root_dir.join("containerd")));
+        let ours = machine::read(config_path())
+            .contains(&format!("{:?}", self.flags.root_dir.join("containerd")));
         ensure!(
             ours || self.pid().await.is_none(),
             "a node with another --root-dir runs on this machine: see {}",
@@ -84,14 +85,19 @@ impl Containerd {
         while let Err(error) = Runtime::connect(&self.flags.runtime_socket()).await {
             // One that is ending accepts connections until its last thread is gone.
             if child.is_none() && self.pid().await.is_none() {
-                let output =
-                    fs::File::options().create(true).append(true).open(&log).with_context(|| files::shown(&log))?;
+                let output = fs::File::options()
+                    .create(true)
+                    .append(true)
+                    .open(&log)
+                    .with_context(|| files::shown(&log))?;
                 let mut command = Command::new("containerd");
                 command.arg("--config").arg(&config).env_remove("NOTIFY_SOCKET").process_group(0);
                 command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(output);
                 child = Some(process::spawn(&mut command).context("starting containerd")?);
             }
-            if Instant::now() > deadline || child.as_mut().is_some_and(|child| !matches!(child.try_wait(), Ok(None))) {
+            if Instant::now() > deadline
+                || child.as_mut().is_some_and(|child| !matches!(child.try_wait(), Ok(None)))
+            {
                 bail!("containerd does not start ({} says why): {error:#}", log.display());
             }
             sleep(POLL).await;
@@ -135,14 +141,17 @@ impl Containerd {
 
     /// The process behind the socket.
     async fn pid(&self) -> Option<Pid> {
-        Pid::from_raw(UnixStream::connect(self.flags.runtime_socket()).await.ok()?.peer_cred().ok()?.pid()?)
+        Pid::from_raw(
+            UnixStream::connect(self.flags.runtime_socket()).await.ok()?.peer_cred().ok()?.pid()?,
+        )
     }
 
     /// The configuration, in the version that containerd 1.6 and 2 both read.
     fn config(&self) -> String {
         let [root, opt, registries] =
             ["containerd", "containerd/opt", "certs.d"].map(|name| self.flags.root_dir.join(name));
-        let ((conf_dir, bin_dir), socket, pause) = (self.flags.cni_dirs(), self.flags.runtime_socket(), pause::IMAGE);
+        let ((conf_dir, bin_dir), socket, pause) =
+            (self.flags.cni_dirs(), self.flags.runtime_socket(), pause::IMAGE);
         // Without this capability no score can be lowered, and every pod would fail.
         let restrict = !machine::has_capability(CapabilitySet::SYS_RESOURCE);
         let is_systemd = self.flags.usable_cgroup_driver() == CgroupDriver::Systemd;

@@ -32,7 +32,8 @@ pub fn tar(files: &[(&str, &[u8])]) -> Vec<u8> {
     let mut archive = Vec::new();
     for (name, content) in files {
         // Name, mode, user, group, size and time. The checksum follows, and counts as eight spaces.
-        let header = format!("{name:\0<100}0000755 0000000 0000000 {:011o} 00000000000 ", content.len());
+        let header =
+            format!("{name:\0<100}0000755 0000000 0000000 {:011o} 00000000000 ", content.len());
         let checksum: u32 = header.bytes().chain([b' '; 8]).map(u32::from).sum();
         for part in [format!("{header}{checksum:07o}").as_bytes(), content] {
             archive.extend_from_slice(part);

@@ -33,7 +33,9 @@ fn variables(process: &str) -> BTreeSet<String> {
     let is_read = |entry: &&str| {
         let name = entry.split('=').next().unwrap_or_default().to_uppercase();
         name.ends_with("_PROXY")
-            || ["SSL_CERT_", "CONTAINERD_", "OTEL_", "GODEBUG"].iter().any(|it| name.starts_with(it))
+            || ["SSL_CERT_", "CONTAINERD_", "OTEL_", "GODEBUG"]
+                .iter()
+                .any(|it| name.starts_with(it))
     };
     let all = fs::read(format!("{process}/environ")).unwrap_or_default();
     String::from_utf8_lossy(&all).split('\0').filter(is_read).map(str::to_owned).collect()

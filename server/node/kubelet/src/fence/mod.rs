@@ -26,7 +26,8 @@ const GUARD_PERIOD: Duration = Duration::from_secs(1);
 
 fn records_folder(node: &str) -> PathBuf {
     // In a container, `/run` may outlive the boot.
-    let name = files::digest(format!("{node} {}", machine::read("/proc/sys/kernel/random/boot_id")));
+    let name =
+        files::digest(format!("{node} {}", machine::read("/proc/sys/kernel/random/boot_id")));
     Path::new(RUN_DIR).join("fence").join(&name[..16])
 }
 
@@ -61,7 +62,12 @@ impl Fence {
         let folder = records_folder(node);
         let read = |pod: &PathBuf| Some((files::name(pod).to_owned(), Record::read(pod).ok()?));
         let records = Mutex::new(files::list(&folder).iter().filter_map(read).collect());
-        Self { folder, records, renewed_us: watch::Sender::new(i64::MIN), renewal_wanted: Notify::new() }
+        Self {
+            folder,
+            records,
+            renewed_us: watch::Sender::new(i64::MIN),
+            renewal_wanted: Notify::new(),
+        }
     }
 
     /// Removes all records, which ends their watchdogs.
@@ -76,14 +82,19 @@ impl Fence {
 
     /// Fences a pod, after the next renewal. Safe to cancel.
     pub async fn add(&self, uid: &str, failover: Failover, cgroup: PathBuf) -> io::Result<()> {
-        let asked_us = uptime_us().ok_or_else(|| io::Error::other("/proc/uptime cannot be read"))?;
+        let asked_us =
+            uptime_us().ok_or_else(|| io::Error::other("/proc/uptime cannot be read"))?;
         let mut renewals = self.renewed_us.subscribe();
         self.renewal_wanted.notify_one();
-        let renewed_us = *renewals.wait_for(|sent_us| *sent_us >= asked_us).await.map_err(io::Error::other)?;
-        let (record, folder) = (Record { lease: PodLease { failover, renewed_us }, cgroup }, self.folder.join(uid));
+        let renewed_us =
+            *renewals.wait_for(|sent_us| *sent_us >= asked_us).await.map_err(io::Error::other)?;
+        let (record, folder) =
+            (Record { lease: PodLease { failover, renewed_us }, cgroup }, self.folder.join(uid));
         let mut records = self.records.lock();
         let started = files::make_folder(&folder, 0o700).and_then(|()| record.write(&folder));
-        started.and_then(|()| watchdog::ensure(&folder)).inspect_err(|_| drop(fs::remove_dir_all(&folder)))?;
+        started
+            .and_then(|()| watchdog::ensure(&folder))
+            .inspect_err(|_| drop(fs::remove_dir_all(&folder)))?;
         records.insert(uid.to_owned(), record);
         // The task that renews the Lease may be in a long pause.
         self.renewal_wanted.notify_one();
@@ -106,7 +117,10 @@ impl Fence {
     pub fn renewed(&self, sent_us: i64) {
         for (uid, record) in self.records.lock().iter_mut() {
             let folder = self.folder.join(uid);
-            let newer = Record { lease: record.lease.renewed(sent_us, now_us()), cgroup: record.cgroup.clone() };
+            let newer = Record {
+                lease: record.lease.renewed(sent_us, now_us()),
+                cgroup: record.cgroup.clone(),
+            };
             match watchdog::ensure(&folder).and_then(|()| newer.write(&folder)) {
                 Ok(()) => *record = newer,
                 Err(error) => tracing::warn!(uid, %error, "cannot extend the lease of a pod"),

@@ -27,7 +27,10 @@ impl Record {
     pub fn read(folder: &Path) -> io::Result<Self> {
         let text = std::fs::read_to_string(folder.join(FILE))?;
         let parse = |mut words: std::str::SplitN<'_, char>| {
-            let lease = PodLease { failover: Failover::parse(words.next()?)?, renewed_us: words.next()?.parse().ok()? };
+            let lease = PodLease {
+                failover: Failover::parse(words.next()?)?,
+                renewed_us: words.next()?.parse().ok()?,
+            };
             Some(Self { lease, cgroup: words.next()?.into() })
         };
         parse(text.splitn(3, ' ')).ok_or_else(|| io::ErrorKind::InvalidData.into())
@@ -35,7 +38,10 @@ impl Record {
 
     pub fn write(&self, folder: &Path) -> io::Result<()> {
         let PodLease { failover, renewed_us } = self.lease;
-        files::replace(&folder.join(FILE), format!("{failover} {renewed_us} {}", self.cgroup.display()))
+        files::replace(
+            &folder.join(FILE),
+            format!("{failover} {renewed_us} {}", self.cgroup.display()),
+        )
     }
 }
 
@@ -50,7 +56,8 @@ pub fn uptime_us() -> Option<i64> {
     // Room for two numbers of 64 bits with their fractions. Every read at offset 0 yields the present time.
     let mut buffer = [0_u8; 64];
     let length = UPTIME.get()?.read_at(&mut buffer, 0).ok()?;
-    let seconds: f64 = std::str::from_utf8(&buffer[..length]).ok()?.split(' ').next()?.parse().ok()?;
+    let seconds: f64 =
+        std::str::from_utf8(&buffer[..length]).ok()?.split(' ').next()?.parse().ok()?;
     Some((seconds * 1e6) as i64)
 }
 

@@ -38,7 +38,8 @@ pub fn ensure(folder: &Path) -> io::Result<()> {
 
 /// Runs a watchdog, if this process was started as one.
 pub fn run_if_called() -> Option<ExitCode> {
-    (std::env::args_os().next()? == NAME).then(|| run().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
+    (std::env::args_os().next()? == NAME)
+        .then(|| run().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
 }
 
 fn run() -> io::Result<()> {
@@ -46,7 +47,8 @@ fn run() -> io::Result<()> {
     let _ = setpriority_process(None, NICENESS);
     // With a handler, the signal that stops the agent's whole unit leaves the watchdog running.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
-    let _handler = runtime.as_ref().map(|runtime| runtime.block_on(async { signal(SignalKind::terminate()) }));
+    let _handler =
+        runtime.as_ref().map(|runtime| runtime.block_on(async { signal(SignalKind::terminate()) }));
     let here = Path::new(".");
     let mut record = Record::read(here)?;
     loop {

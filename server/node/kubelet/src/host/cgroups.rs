@@ -30,7 +30,11 @@ impl Cgroups {
     }
 
     fn at(mount: PathBuf, root: &str) -> Self {
-        let version = if mount.join("cgroup.controllers").exists() { CgroupVersion::V2 } else { CgroupVersion::V1 };
+        let version = if mount.join("cgroup.controllers").exists() {
+            CgroupVersion::V2
+        } else {
+            CgroupVersion::V1
+        };
         Self { mount, version, driver: CgroupDriver::Cgroupfs, root: root.to_owned() }
     }
 
@@ -53,12 +57,15 @@ impl Cgroups {
 
     /// The folder of the cgroup at a path, for a controller.
     fn folder(&self, controller: &str, path: &str) -> PathBuf {
-        self.mount.join(if self.is_v2() { "" } else { controller }).join(path.trim_start_matches('/'))
+        self.mount
+            .join(if self.is_v2() { "" } else { controller })
+            .join(path.trim_start_matches('/'))
     }
 
     /// A file of the cgroup at a path; empty when there is none.
     pub fn read(&self, path: &str, file: &str) -> String {
-        let controller = file.split('.').next().filter(|prefix| *prefix != "cgroup").unwrap_or("pids");
+        let controller =
+            file.split('.').next().filter(|prefix| *prefix != "cgroup").unwrap_or("pids");
         fs::read_to_string(self.folder(controller, path).join(file)).unwrap_or_default()
     }
 
@@ -95,14 +102,18 @@ impl Cgroups {
             CgroupVersion::V1 => Some(self.mount.join(controller)).filter(|path| path.is_dir()),
             CgroupVersion::V2 => {
                 let offered = fs::read_to_string(self.mount.join("cgroup.controllers")).ok()?;
-                offered.split_whitespace().any(|name| name == controller).then(|| self.mount.clone())
+                offered
+                    .split_whitespace()
+                    .any(|name| name == controller)
+                    .then(|| self.mount.clone())
             }
         }
     }
 
     /// Makes a group, and writes its limits.
     pub fn apply(&self, group: &str, limits: &Limits) -> Result<()> {
-        let (begun, path, limits) = (Instant::now(), self.path(group), &self.driver.rounded(limits));
+        let (begun, path, limits) =
+            (Instant::now(), self.path(group), &self.driver.rounded(limits));
         let is_new = !self.folder("memory", &path).is_dir();
         if self.driver == CgroupDriver::Systemd {
             let slice = files::name(Path::new(&path));
@@ -120,7 +131,8 @@ impl Cgroups {
                     write(&folder.join("cgroup.subtree_control"), &format!("+{controller}"))?;
                 }
                 folder.push(part);
-                fs::create_dir_all(&folder).with_context(|| format!("making {}", folder.display()))?;
+                fs::create_dir_all(&folder)
+                    .with_context(|| format!("making {}", folder.display()))?;
             }
             write(&folder.join(&file), &value)?;
         }
@@ -135,7 +147,9 @@ impl Cgroups {
         let pools = if is_new { machine::huge_pages() } else { Vec::new() };
         self.apply(
             &group,
-            &limits.denying_huge_pages(pools.iter().filter(|(_, bytes)| *bytes > 0).map(|(name, _)| &**name)),
+            &limits.denying_huge_pages(
+                pools.iter().filter(|(_, bytes)| *bytes > 0).map(|(name, _)| &**name),
+            ),
         )
     }
 
@@ -147,7 +161,9 @@ impl Cgroups {
     /// Removes the group of a pod, of whatever class: the spec of an orphan is not known.
     pub fn remove_pod(&self, uid: &str) -> Result<()> {
         let begun = Instant::now();
-        ["", BURSTABLE, BEST_EFFORT].into_iter().try_for_each(|class| self.remove(&format!("{class}/pod{uid}")))?;
+        ["", BURSTABLE, BEST_EFFORT]
+            .into_iter()
+            .try_for_each(|class| self.remove(&format!("{class}/pod{uid}")))?;
         CGROUP_WORK.observe(["destroy"], begun.elapsed());
         Ok(())
     }
@@ -161,9 +177,14 @@ impl Cgroups {
         if self.driver == CgroupDriver::Systemd && self.folder("memory", &path).is_dir() {
             slices::remove(files::name(Path::new(&path)))?;
         }
-        let hierarchies =
-            if self.version == CgroupVersion::V1 { files::list(&self.mount) } else { vec![self.mount.clone()] };
-        hierarchies.iter().try_for_each(|hierarchy| remove_group(&hierarchy.join(path.trim_start_matches('/'))))
+        let hierarchies = if self.version == CgroupVersion::V1 {
+            files::list(&self.mount)
+        } else {
+            vec![self.mount.clone()]
+        };
+        hierarchies
+            .iter()
+            .try_for_each(|hierarchy| remove_group(&hierarchy.join(path.trim_start_matches('/'))))
     }
 }
 
@@ -190,11 +211,17 @@ mod tests {
     fn v2_delegates_controllers_down_to_the_pod() {
         let mount = tempfile::tempdir().unwrap();
         fs::write(mount.path().join("cgroup.controllers"), "cpu memory").unwrap();
-        let resources = json!({"requests": {"cpu": "1"}, "limits": {"memory": "1Ki", "hugepages-2Mi": "2Mi"}});
-        let pod = Pod::from_json(json!({"metadata": {"uid": "U"}, "spec": {"containers": [{"resources": resources}]}}));
-        Cgroups::at(mount.path().into(), "/pods").apply(&Cgroups::of_pod(&pod), &Limits::of_pod(&pod)).unwrap();
+        let resources =
+            json!({"requests": {"cpu": "1"}, "limits": {"memory": "1Ki", "hugepages-2Mi": "2Mi"}});
+        let pod = Pod::from_json(
+            json!({"metadata": {"uid": "U"}, "spec": {"containers": [{"resources": resources}]}}),
+        );
+        Cgroups::at(mount.path().into(), "/pods")
+            .apply(&Cgroups::of_pod(&pod), &Limits::of_pod(&pod))
+            .unwrap();
         let class = mount.path().join("pods/burstable");
-        let shown = |file: &PathBuf| format!("{}={}", files::name(file), fs::read_to_string(file).unwrap());
+        let shown =
+            |file: &PathBuf| format!("{}={}", files::name(file), fs::read_to_string(file).unwrap());
         let written: Vec<_> = files::list(&class.join("podU")).iter().map(shown).collect();
         assert_eq!(written, ["cpu.max=max 100000", "cpu.weight=39", "memory.max=1024"]);
         assert_eq!(shown(&class.join("cgroup.subtree_control")), "cgroup.subtree_control=+memory");

@@ -15,7 +15,10 @@ pub fn seconds(seconds: i64) -> Duration {
 /// Waits until a time, or for ever.
 pub async fn sleep_until(at_us: Option<i64>) {
     match at_us {
-        Some(at_us) => tokio::time::sleep(Duration::from_micros((at_us - now_us()).max(0).unsigned_abs())).await,
+        Some(at_us) => {
+            tokio::time::sleep(Duration::from_micros((at_us - now_us()).max(0).unsigned_abs()))
+                .await
+        }
         None => std::future::pending().await,
     }
 }

@@ -18,7 +18,10 @@ pub struct FolderWatch {
 }
 
 impl FolderWatch {
-    #[expect(deprecated, reason = "`AsyncFd::new` is unsound only for a descriptor that is not owned")]
+    #[expect(
+        deprecated,
+        reason = "`AsyncFd::new` is unsound only for a descriptor that is not owned"
+    )]
     pub fn new() -> Self {
         let events = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok();
         Self { events: events.and_then(|events| AsyncFd::new(events).ok()), is_blind: false }
@@ -26,8 +29,12 @@ impl FolderWatch {
 
     /// Watches a folder. Call it each time before the folder is read.
     pub fn add(&mut self, folder: &Path) {
-        let flags = WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MOVE | WatchFlags::CLOSE_WRITE;
-        self.is_blind |= self.events.as_ref().is_none_or(|events| inotify::add_watch(events, folder, flags).is_err());
+        let flags =
+            WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MOVE | WatchFlags::CLOSE_WRITE;
+        self.is_blind |= self
+            .events
+            .as_ref()
+            .is_none_or(|events| inotify::add_watch(events, folder, flags).is_err());
     }
 
     /// Waits until a folder may have changed.
@@ -36,7 +43,8 @@ impl FolderWatch {
         // Room for one event with the longest name, and more.
         let read = |events: &OwnedFd| Ok(rustix::io::read(events, &mut [0; 1024])?);
         match &self.events {
-            Some(events) if !is_blind && events.async_io(Interest::READABLE, read).await.is_ok() => {}
+            Some(events)
+                if !is_blind && events.async_io(Interest::READABLE, read).await.is_ok() => {}
             _ => tokio::time::sleep(POLL).await,
         }
     }

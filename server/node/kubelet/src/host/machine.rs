@@ -36,15 +36,23 @@ pub fn hostname() -> String {
 /// The machine's address towards a master, or towards its default gateway when the masters are on loopback.
 pub fn default_address(masters: &[String]) -> Option<IpAddr> {
     let gateway = read("/proc/net/route").lines().find_map(|route| {
-        let [_, "00000000", gateway, ..] = route.split_whitespace().collect::<Vec<_>>()[..] else { return None };
-        Some(SocketAddr::from((Ipv4Addr::from(u32::from_str_radix(gateway, 16).ok()?.to_ne_bytes()), 1)))
+        let [_, "00000000", gateway, ..] = route.split_whitespace().collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        Some(SocketAddr::from((
+            Ipv4Addr::from(u32::from_str_radix(gateway, 16).ok()?.to_ne_bytes()),
+            1,
+        )))
     });
-    masters.iter().flat_map(|master| master.to_socket_addrs()).flatten().chain(gateway).find_map(|peer| {
-        // Connecting a UDP socket chooses a route and sends nothing.
-        let socket = UdpSocket::bind(if peer.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
-        socket.connect(peer).ok()?;
-        Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_loopback())
-    })
+    masters.iter().flat_map(|master| master.to_socket_addrs()).flatten().chain(gateway).find_map(
+        |peer| {
+            // Connecting a UDP socket chooses a route and sends nothing.
+            let socket =
+                UdpSocket::bind(if peer.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+            socket.connect(peer).ok()?;
+            Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_loopback())
+        },
+    )
 }
 
 /// The processor's architecture, by Go's name.
@@ -87,10 +95,18 @@ pub fn swap() -> Supply {
 
 /// Bytes and inodes of the file system of a path.
 pub fn disk(path: &Path) -> (Supply, Supply) {
-    let supply = |capacity: u64, available: u64| Supply { capacity: capacity as i64, available: available as i64 };
+    let supply = |capacity: u64, available: u64| Supply {
+        capacity: capacity as i64,
+        available: available as i64,
+    };
     let stats = rustix::fs::statvfs(path);
     stats
-        .map(|s| (supply(s.f_blocks * s.f_frsize, s.f_bavail * s.f_frsize), supply(s.f_files, s.f_favail)))
+        .map(|s| {
+            (
+                supply(s.f_blocks * s.f_frsize, s.f_bavail * s.f_frsize),
+                supply(s.f_files, s.f_favail),
+            )
+        })
         .unwrap_or_default()
 }
 
@@ -100,12 +116,17 @@ pub fn is_same_disk(one: &Path, other: &Path) -> bool {
     const TOLERANCE_BYTES: u64 = 1 << 20;
     let [Ok(first), Ok(second)] = [one, other].map(rustix::fs::stat) else { return false };
     // Subvolumes of btrfs and datasets of ZFS have devices of their own, and share their free space.
-    first.st_dev == second.st_dev || disk(one).0.available.abs_diff(disk(other).0.available) < TOLERANCE_BYTES
+    first.st_dev == second.st_dev
+        || disk(one).0.available.abs_diff(disk(other).0.available) < TOLERANCE_BYTES
 }
 
 pub fn pids() -> Supply {
     let limit = |name| read(format!("/proc/sys/kernel/{name}")).parse::<i64>().unwrap_or(0);
-    let used = read("/proc/loadavg").split([' ', '/']).nth(4).and_then(|tasks| tasks.parse().ok()).unwrap_or(0);
+    let used = read("/proc/loadavg")
+        .split([' ', '/'])
+        .nth(4)
+        .and_then(|tasks| tasks.parse().ok())
+        .unwrap_or(0);
     let capacity = limit("pid_max").min(limit("threads-max"));
     Supply { capacity, available: capacity - used }
 }
@@ -116,16 +137,20 @@ pub fn booted_us() -> i64 {
 
 /// Processor time that the machine has used since its boot.
 pub fn cpu_used_ns() -> i64 {
-    let ticks: Vec<i64> = line("/proc/stat", "cpu ").split(' ').filter_map(|field| field.parse().ok()).collect();
+    let ticks: Vec<i64> =
+        line("/proc/stat", "cpu ").split(' ').filter_map(|field| field.parse().ok()).collect();
     let [user, nice, system, _idle, _iowait, irq, softirq, ..] = ticks[..] else { return 0 };
-    (user + nice + system + irq + softirq) * (1_000_000_000 / rustix::param::clock_ticks_per_second() as i64)
+    (user + nice + system + irq + softirq)
+        * (1_000_000_000 / rustix::param::clock_ticks_per_second() as i64)
 }
 
 /// The pools of huge pages: the name of the resource, and its bytes.
 pub fn huge_pages() -> Vec<(String, i64)> {
     let pool = |folder: std::path::PathBuf| {
-        let kib: i64 = files::name(&folder).strip_prefix("hugepages-")?.strip_suffix("kB")?.parse().ok()?;
-        let (shift, unit) = [(20, "Gi"), (10, "Mi"), (0, "Ki")].into_iter().find(|(shift, _)| kib >> shift > 0)?;
+        let kib: i64 =
+            files::name(&folder).strip_prefix("hugepages-")?.strip_suffix("kB")?.parse().ok()?;
+        let (shift, unit) =
+            [(20, "Gi"), (10, "Mi"), (0, "Ki")].into_iter().find(|(shift, _)| kib >> shift > 0)?;
         let pages: i64 = read(folder.join("nr_hugepages")).parse().ok()?;
         Some((format!("hugepages-{}{unit}", kib >> shift), pages * kib * 1024))
     };

@@ -27,7 +27,12 @@ fn below(path: &Path) -> Result<Vec<PathBuf>> {
 }
 
 fn unescape(point: &str) -> PathBuf {
-    point.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\").into()
+    point
+        .replace("\\040", " ")
+        .replace("\\011", "\t")
+        .replace("\\012", "\n")
+        .replace("\\134", "\\")
+        .into()
 }
 
 pub fn is_mounted(path: &Path) -> Result<bool> {
@@ -45,7 +50,10 @@ pub fn is_bind_source(name: &str) -> bool {
         let Ok(table) = std::fs::read(process.join("mountinfo")) else { return false };
         namespaces.insert(namespace);
         let table = String::from_utf8_lossy(&table);
-        table.lines().filter_map(|line| line.split(' ').nth(3)).any(|source| source.split('/').any(|part| part == name))
+        table
+            .lines()
+            .filter_map(|line| line.split(' ').nth(3))
+            .any(|source| source.split('/').any(|part| part == name))
     })
 }
 
@@ -64,7 +72,12 @@ pub fn options(first: &str, others: &[String]) -> String {
 }
 
 /// Mounts a file system, unless one is mounted there.
-pub async fn mount(kind: &str, source: impl AsRef<OsStr>, target: &Path, options: &str) -> Result<()> {
+pub async fn mount(
+    kind: &str,
+    source: impl AsRef<OsStr>,
+    target: &Path,
+    options: &str,
+) -> Result<()> {
     if is_mounted(target)? {
         return Ok(());
     }
@@ -77,7 +90,9 @@ pub async fn mount(kind: &str, source: impl AsRef<OsStr>, target: &Path, options
 
 /// Mounts a file system in memory. Its content stays out of swap where the kernel can do that: from Linux 6.4.
 pub async fn mount_tmpfs(target: &Path, options: &str) -> Result<()> {
-    if machine::swap().capacity > 0 && mount("tmpfs", "tmpfs", target, &format!("{options},noswap")).await.is_ok() {
+    if machine::swap().capacity > 0
+        && mount("tmpfs", "tmpfs", target, &format!("{options},noswap")).await.is_ok()
+    {
         return Ok(());
     }
     mount("tmpfs", "tmpfs", target, options).await
@@ -94,7 +109,10 @@ async fn unmount_within(path: &Path, limit: Duration) -> Result<()> {
         let outcome = unmount(path, &[]).await;
         if outcome.is_err() {
             let points = below(path)?;
-            tokio::task::spawn_blocking(move || points.iter().for_each(|point| _ = machine::disk(point))).await?;
+            tokio::task::spawn_blocking(move || {
+                points.iter().for_each(|point| _ = machine::disk(point))
+            })
+            .await?;
         }
         outcome
     };
@@ -117,8 +135,10 @@ async fn unmount(path: &Path, flags: &[&str]) -> Result<()> {
 /// Removes a folder, but never the content of a volume that is mounted in it.
 pub async fn remove_tree(path: PathBuf) -> Result<()> {
     unmount_below(&path).await?;
-    let remove =
-        move || files::removed(std::fs::remove_dir_all(&path)).with_context(|| format!("removing {}", path.display()));
+    let remove = move || {
+        files::removed(std::fs::remove_dir_all(&path))
+            .with_context(|| format!("removing {}", path.display()))
+    };
     tokio::task::spawn_blocking(remove).await?
 }
 
@@ -135,19 +155,31 @@ mod tests {
 
     #[tokio::test]
     async fn a_busy_mount_whose_server_is_gone_is_forced() {
-        let (folder, server) = (tempfile::tempdir().unwrap(), File::options().read(true).write(true).open("/dev/fuse"));
+        let (folder, server) = (
+            tempfile::tempdir().unwrap(),
+            File::options().read(true).write(true).open("/dev/fuse"),
+        );
         let point = folder.path().join("volume");
         std::fs::create_dir(&point).unwrap();
         // Nobody reads its requests.
-        let mount = ["-i", "-t", "fuse", "-o", "fd=0,rootmode=40000,user_id=0,group_id=0", "silent"];
+        let mount =
+            ["-i", "-t", "fuse", "-o", "fd=0,rootmode=40000,user_id=0,group_id=0", "silent"];
         let is_made = |server: &File| {
-            let made = std::process::Command::new("mount").args(mount).arg(&point).stdin(server.try_clone()?).status();
+            let made = std::process::Command::new("mount")
+                .args(mount)
+                .arg(&point)
+                .stdin(server.try_clone()?)
+                .status();
             made.map(|status| status.success())
         };
         if !server.as_ref().is_ok_and(|server| is_made(server).unwrap_or(false)) {
             return tests_skip::skip("mounting a FUSE file system needs root and /dev/fuse");
         }
-        let held = File::options().read(true).custom_flags(OFlags::PATH.bits().cast_signed()).open(&point).unwrap();
+        let held = File::options()
+            .read(true)
+            .custom_flags(OFlags::PATH.bits().cast_signed())
+            .open(&point)
+            .unwrap();
         let waiting = std::thread::spawn(move || held.metadata().is_err());
         unmount(&point, &[]).await.unwrap_err();
 

@@ -17,11 +17,15 @@ pub struct PodDirs {
 
 impl PodDirs {
     pub fn new(flags: &Flags, pod: &Pod) -> Self {
-        let [namespace, name, uid] = [pod.metadata().namespace(), pod.metadata().name(), pod.metadata().uid()];
+        let [namespace, name, uid] =
+            [pod.metadata().namespace(), pod.metadata().name(), pod.metadata().uid()];
         let mut prefix = format!("{namespace}_{name}");
         // A file name has at most 255 bytes.
         prefix.truncate(254_usize.saturating_sub(uid.len()));
-        Self { root: flags.pods_dir().join(uid), logs: flags.pod_logs_dir.join(format!("{prefix}_{uid}")) }
+        Self {
+            root: flags.pods_dir().join(uid),
+            logs: flags.pod_logs_dir.join(format!("{prefix}_{uid}")),
+        }
     }
 
     pub fn volumes(&self) -> PathBuf {

@@ -16,12 +16,17 @@ pub async fn check(flags: &Flags) -> Result<()> {
     let mut problems = machine_problems(flags).await;
     let mut programs = vec![("mount", "mount"), ("umount", "mount")];
     if flags.container_runtime_endpoint.is_none() {
-        programs.extend(["containerd", "containerd-shim-runc-v2", "ctr"].map(|name| (name, "containerd")));
+        programs.extend(
+            ["containerd", "containerd-shim-runc-v2", "ctr"].map(|name| (name, "containerd")),
+        );
         programs.push(("runc", "runc"));
     }
     programs.retain(|(name, _)| !program::is_installed(name));
-    problems
-        .extend(programs.iter().map(|(name, package)| format!("{name} is not in PATH: install the package {package}")));
+    problems.extend(
+        programs
+            .iter()
+            .map(|(name, package)| format!("{name} is not in PATH: install the package {package}")),
+    );
     problems.dedup();
     ensure!(
         problems.is_empty(),
@@ -36,8 +41,10 @@ pub async fn machine_problems(flags: &Flags) -> Vec<String> {
     let mut problems = Vec::new();
     let privileged = machine::has_capability(CapabilitySet::SYS_ADMIN | CapabilitySet::NET_ADMIN);
     if !privileged {
-        problems
-            .push("CAP_SYS_ADMIN or CAP_NET_ADMIN is missing: run as root, or in a privileged container".to_owned());
+        problems.push(
+            "CAP_SYS_ADMIN or CAP_NET_ADMIN is missing: run as root, or in a privileged container"
+                .to_owned(),
+        );
     }
     for controller in ["cpu", "memory", "pids"] {
         match Cgroups::new(&flags.cgroup_root).hierarchy(controller) {
@@ -64,9 +71,12 @@ async fn overlay_problem(flags: &Flags) -> Option<String> {
     if !machine::read("/proc/filesystems").contains("overlay")
         && program::run(tokio::process::Command::new("modprobe").arg("overlay")).await.is_err()
     {
-        return Some("the kernel module overlay is missing: install it, then modprobe overlay".to_owned());
+        return Some(
+            "the kernel module overlay is missing: install it, then modprobe overlay".to_owned(),
+        );
     }
-    let file_system = flags.root_dir.ancestors().find_map(|folder| rustix::fs::statfs(folder).ok())?;
+    let file_system =
+        flags.root_dir.ancestors().find_map(|folder| rustix::fs::statfs(folder).ok())?;
     (file_system.f_type == OVERLAY_MAGIC).then(|| {
         format!(
             "{} is on overlayfs, which cannot hold images: put it on a volume (--root-dir)",

@@ -10,8 +10,13 @@ use crate::flags::Flags;
 /// Runs a command to its end. The error has what it printed.
 pub async fn run(command: &mut Command) -> Result<()> {
     let name = command.as_std().get_program().display().to_string();
-    let output = command.kill_on_drop(true).output().await.with_context(|| format!("running {name}"))?;
-    ensure!(output.status.success(), "{name} failed: {}", String::from_utf8_lossy(&output.stderr).trim());
+    let output =
+        command.kill_on_drop(true).output().await.with_context(|| format!("running {name}"))?;
+    ensure!(
+        output.status.success(),
+        "{name} failed: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
     Ok(())
 }
 
@@ -29,5 +34,7 @@ pub fn is_installed(name: &str) -> bool {
 
 /// The file of a program in `PATH`.
 pub fn find(name: &str) -> Option<PathBuf> {
-    std::env::split_paths(&std::env::var_os("PATH")?).map(|directory| directory.join(name)).find(|file| file.is_file())
+    std::env::split_paths(&std::env::var_os("PATH")?)
+        .map(|directory| directory.join(name))
+        .find(|file| file.is_file())
 }

@@ -46,7 +46,8 @@ pub fn remove(slice: &str) -> Result<()> {
     systemctl(&["stop", "--", slice], &[])?;
     let stem = slice.trim_end_matches(".slice");
     for folder in files::list(Path::new(PROPERTIES)) {
-        let rest = files::name(&folder).strip_suffix(".slice.d").and_then(|name| name.strip_prefix(stem));
+        let rest =
+            files::name(&folder).strip_suffix(".slice.d").and_then(|name| name.strip_prefix(stem));
         if rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-')) {
             files::removed(std::fs::remove_dir_all(&folder))?;
         }

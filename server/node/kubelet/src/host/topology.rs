@@ -29,11 +29,15 @@ pub fn cpu_count() -> usize {
 
 /// The CPUs that are online.
 pub fn cpus() -> BTreeMap<u32, Place> {
-    let nodes: Vec<_> = nodes().into_iter().map(|node| (node, list(&format!("node/node{node}/cpulist")))).collect();
+    let nodes: Vec<_> =
+        nodes().into_iter().map(|node| (node, list(&format!("node/node{node}/cpulist")))).collect();
     let place = |cpu: u32| Place {
         node: nodes.iter().find(|(_, cpus)| cpus.contains(&cpu)).map_or(0, |(node, _)| *node),
         socket: read(&format!("cpu/cpu{cpu}/topology/physical_package_id")).parse().unwrap_or(0),
-        core: list(&format!("cpu/cpu{cpu}/topology/thread_siblings_list")).first().copied().unwrap_or(cpu),
+        core: list(&format!("cpu/cpu{cpu}/topology/thread_siblings_list"))
+            .first()
+            .copied()
+            .unwrap_or(cpu),
     };
     list("cpu/online").into_iter().map(|cpu| (cpu, place(cpu))).collect()
 }

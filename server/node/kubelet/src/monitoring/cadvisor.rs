@@ -39,7 +39,8 @@ struct Scrape<'a> {
 
 /// Blocks: it reads some dozen files for each container.
 pub fn scrape(context: &Context) -> Page {
-    let mut scrape = Scrape { cgroups: &context.cgroups, page: Page::default(), devices: HashMap::new() };
+    let mut scrape =
+        Scrape { cgroups: &context.cgroups, page: Page::default(), devices: HashMap::new() };
     let root = Subject { id: "/", ..Subject::default() };
     scrape.cgroup(root);
     scrape.add(root, usage::of_network(&machine::read("/proc/self/net/dev")));
@@ -67,18 +68,34 @@ impl Scrape<'_> {
         self.cgroup(of_pod);
         // Each runtime and driver puts something else around the id. CRI-O has a second cgroup, for its monitor.
         let children = self.cgroups.children(&path);
-        let child = |id: &str| children.iter().find(|child| child.contains(id) && !child.contains("conmon"));
+        let child = |id: &str| {
+            children.iter().find(|child| child.contains(id) && !child.contains("conmon"))
+        };
         let mut pids = String::new();
         for instance in report.observed.instances.iter().filter(|instance| instance.alive()) {
             let Some(id) = child(&instance.id) else { continue };
-            let subject =
-                Subject { id, container: &instance.name, image: &instance.image, name: &instance.id, ..of_pod };
+            let subject = Subject {
+                id,
+                container: &instance.name,
+                image: &instance.image,
+                name: &instance.id,
+                ..of_pod
+            };
             let own_pids = self.cgroup(subject);
             let processes = own_pids.lines().count();
             pids += &own_pids;
-            let reading = |(name, help, value): (_, _, i64)| Reading { name, help, label: None, value: value as f64 };
+            let reading = |(name, help, value): (_, _, i64)| Reading {
+                name,
+                help,
+                label: None,
+                value: value as f64,
+            };
             let readings = [
-                ("container_start_time_seconds", "When it started.", instance.started_us / 1_000_000),
+                (
+                    "container_start_time_seconds",
+                    "When it started.",
+                    instance.started_us / 1_000_000,
+                ),
                 ("container_last_seen", "When it was last seen.", now_us() / 1_000_000),
                 ("container_processes", "Processes.", processes as i64),
             ];
@@ -99,7 +116,10 @@ impl Scrape<'_> {
     /// Adds the usage of a cgroup, and returns the ids of its processes.
     fn cgroup(&mut self, subject: Subject<'_>) -> String {
         let cgroups = self.cgroups;
-        self.add(subject, usage::of_cgroup(cgroups.version(), &|file| cgroups.read(subject.id, file)));
+        self.add(
+            subject,
+            usage::of_cgroup(cgroups.version(), &|file| cgroups.read(subject.id, file)),
+        );
         cgroups.read(subject.id, "cgroup.procs")
     }
 
@@ -114,8 +134,13 @@ impl Scrape<'_> {
             ("pod", pod),
         ];
         for Reading { name, help, label, value } in readings {
-            let label = label.map(|(key, value)| (key, if key == "device" { self.device(value) } else { value }));
-            let labels: Vec<_> = own.into_iter().chain(label.as_ref().map(|(key, value)| (*key, &**value))).collect();
+            let label = label.map(|(key, value)| {
+                (key, if key == "device" { self.device(value) } else { value })
+            });
+            let labels: Vec<_> = own
+                .into_iter()
+                .chain(label.as_ref().map(|(key, value)| (*key, &**value)))
+                .collect();
             let add = if name.ends_with("_total") { Page::counter } else { Page::gauge };
             add(&mut self.page, name, help, &labels, value);
         }

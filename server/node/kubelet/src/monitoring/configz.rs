@@ -11,12 +11,22 @@ use crate::host::files::shown;
 
 pub fn document(context: &Context) -> Value {
     let (flags, path) = (&context.flags, shown);
-    let amounts = |all: &[(String, Quantity)]| map(all.iter().map(|(name, amount)| (&**name, amount.to_string())));
-    let thresholds = |all: &[Threshold]| map(all.iter().map(|it| (it.signal.name(), it.amount.to_string())));
-    let periods = flags.eviction_soft_grace_period.iter().map(|(signal, time)| (signal.name(), format!("{time:?}")));
-    let taints: Vec<_> = flags.register_with_taints.iter().map(|taint| taint.json().clone()).collect();
+    let amounts = |all: &[(String, Quantity)]| {
+        map(all.iter().map(|(name, amount)| (&**name, amount.to_string())))
+    };
+    let thresholds =
+        |all: &[Threshold]| map(all.iter().map(|it| (it.signal.name(), it.amount.to_string())));
+    let periods = flags
+        .eviction_soft_grace_period
+        .iter()
+        .map(|(signal, time)| (signal.name(), format!("{time:?}")));
+    let taints: Vec<_> =
+        flags.register_with_taints.iter().map(|taint| taint.json().clone()).collect();
     let managers = &flags.resources;
-    let options = managers.cpu_manager_policy_options.iter().map(|(name, is_on)| (&**name, is_on.to_string()));
+    let options = managers
+        .cpu_manager_policy_options
+        .iter()
+        .map(|(name, is_on)| (&**name, is_on.to_string()));
     let fields = [
         ("apiVersion", json!("kubelet.config.k8s.io/v1beta1")),
         ("kind", json!("KubeletConfiguration")),
@@ -31,7 +41,10 @@ pub fn document(context: &Context) -> Value {
         ("enableSystemLogHandler", json!(flags.enable_system_log_handler)),
         ("containerRuntimeEndpoint", json!(format!("unix://{}", path(&flags.runtime_socket())))),
         ("cgroupDriver", json!(context.cgroups.driver().name())),
-        ("cgroupRoot", json!(flags.cgroup_root.strip_suffix("/kubepods").unwrap_or(&flags.cgroup_root))),
+        (
+            "cgroupRoot",
+            json!(flags.cgroup_root.strip_suffix("/kubepods").unwrap_or(&flags.cgroup_root)),
+        ),
         ("cgroupsPerQOS", json!(true)),
         ("clusterDNS", json!(context.dns().servers)),
         ("clusterDomain", json!(flags.cluster_domain)),
@@ -43,7 +56,10 @@ pub fn document(context: &Context) -> Value {
         ("podPidsLimit", json!(flags.pod_max_pids)),
         ("systemReserved", amounts(&flags.system_reserved)),
         ("kubeReserved", amounts(&flags.kube_reserved)),
-        ("reservedSystemCPUs", json!(managers.reserved_cpus.as_ref().map(cpus::format).unwrap_or_default())),
+        (
+            "reservedSystemCPUs",
+            json!(managers.reserved_cpus.as_ref().map(cpus::format).unwrap_or_default()),
+        ),
         ("cpuManagerPolicy", json!(managers.cpu_manager_policy)),
         ("cpuManagerPolicyOptions", map(options)),
         ("topologyManagerPolicy", json!(managers.topology_manager_policy.name())),
@@ -53,13 +69,19 @@ pub fn document(context: &Context) -> Value {
         ("evictionSoftGracePeriod", map(periods)),
         ("evictionMinimumReclaim", thresholds(&flags.eviction_minimum_reclaim)),
         ("evictionMaxPodGracePeriod", json!(flags.eviction_max_pod_grace_period)),
-        ("evictionPressureTransitionPeriod", json!(format!("{}s", flags.eviction_pressure_transition_seconds))),
+        (
+            "evictionPressureTransitionPeriod",
+            json!(format!("{}s", flags.eviction_pressure_transition_seconds)),
+        ),
         ("imageGCHighThresholdPercent", json!(flags.image_gc_high_threshold)),
         ("failSwapOn", json!(flags.fail_swap_on)),
         ("memorySwap", json!({"swapBehavior": format!("{:?}", flags.swap_behavior)})),
         ("seccompDefault", json!(flags.seccomp_default)),
         ("shutdownGracePeriod", json!(format!("{}s", flags.shutdown_grace_seconds))),
-        ("shutdownGracePeriodCriticalPods", json!(format!("{}s", flags.shutdown_grace_seconds / 3))),
+        (
+            "shutdownGracePeriodCriticalPods",
+            json!(format!("{}s", flags.shutdown_grace_seconds / 3)),
+        ),
         ("allowedUnsafeSysctls", json!(flags.allowed_unsafe_sysctls)),
         ("registerWithTaints", Value::Array(taints)),
         ("providerID", json!(flags.provider_id.clone().unwrap_or_default())),

@@ -20,14 +20,34 @@ pub fn of_node(context: &Context) -> Page {
     let mut numbers = context.version.trim_start_matches('v').split('.');
     let [major, minor] = [(); 2].map(|()| numbers.next().unwrap_or_default());
     let platform = format!("linux/{}", machine::architecture());
-    let build = [("git_version", &*context.version), ("major", major), ("minor", minor), ("platform", &platform)];
-    page.gauge("kubernetes_build_info", "The version of Kubernetes that the node implements.", &build, 1.0);
+    let build = [
+        ("git_version", &*context.version),
+        ("major", major),
+        ("minor", minor),
+        ("platform", &platform),
+    ];
+    page.gauge(
+        "kubernetes_build_info",
+        "The version of Kubernetes that the node implements.",
+        &build,
+        1.0,
+    );
     let is_registered = !context.node.borrow().metadata().uid().is_empty();
-    page.gauge("trireme_agent_nodes", "Nodes of this process that are registered.", &[], is_registered.into());
+    page.gauge(
+        "trireme_agent_nodes",
+        "Nodes of this process that are registered.",
+        &[],
+        is_registered.into(),
+    );
     let version = if context.cgroups.is_v2() { 2.0 } else { 1.0 };
     page.gauge("kubelet_cgroup_version", "The version of the machine's cgroups.", &[], version);
     let relisted_s = (counters::RELISTED_US.load(Ordering::Relaxed) / 1_000_000) as f64;
-    page.gauge("kubelet_pleg_last_seen_seconds", "When the runtime last listed its containers.", &[], relisted_s);
+    page.gauge(
+        "kubelet_pleg_last_seen_seconds",
+        "When the runtime last listed its containers.",
+        &[],
+        relisted_s,
+    );
     pods(context, &mut page);
     volumes(context, &mut page);
     counters::write(&mut page);
@@ -42,7 +62,9 @@ fn pods(context: &Context, page: &mut Page) {
         running += f64::from(report.observed.sandbox().is_some() && !handle.is_released());
         active[usize::from(is_static(&pod))] += f64::from(!handle.is_released());
         let mut log_bytes = BTreeMap::new();
-        for instance in report.observed.instances.iter().filter(|instance| !instance.sandbox_id.is_empty()) {
+        for instance in
+            report.observed.instances.iter().filter(|instance| !instance.sandbox_id.is_empty())
+        {
             let state = match instance.state {
                 State::Created => "created",
                 State::Running => "running",
@@ -50,22 +72,43 @@ fn pods(context: &Context, page: &mut Page) {
                 State::Unknown => "unknown",
             };
             *states.entry(state).or_default() += 1.0;
-            log_bytes
-                .entry(&instance.name)
-                .or_insert_with(|| files::disk_usage(&context.dirs(&pod).logs.join(&instance.name)));
+            log_bytes.entry(&instance.name).or_insert_with(|| {
+                files::disk_usage(&context.dirs(&pod).logs.join(&instance.name))
+            });
         }
-        let [namespace, name, uid] = [pod.metadata().namespace(), pod.metadata().name(), pod.metadata().uid()];
+        let [namespace, name, uid] =
+            [pod.metadata().namespace(), pod.metadata().name(), pod.metadata().uid()];
         for (container, bytes) in log_bytes {
-            let labels = [("container", container.as_str()), ("namespace", namespace), ("pod", name), ("uid", uid)];
-            page.gauge("kubelet_container_log_filesystem_used_bytes", "Bytes of its logs.", &labels, bytes as f64);
+            let labels = [
+                ("container", container.as_str()),
+                ("namespace", namespace),
+                ("pod", name),
+                ("uid", uid),
+            ];
+            page.gauge(
+                "kubelet_container_log_filesystem_used_bytes",
+                "Bytes of its logs.",
+                &labels,
+                bytes as f64,
+            );
         }
     }
     page.gauge("kubelet_running_pods", "Pods that have a running sandbox.", &[], running);
     for (state, count) in states {
-        page.gauge("kubelet_running_containers", "Containers by their state.", &[("container_state", state)], count);
+        page.gauge(
+            "kubelet_running_containers",
+            "Containers by their state.",
+            &[("container_state", state)],
+            count,
+        );
     }
     for (is_static, count) in ["", "true"].into_iter().zip(active) {
-        page.gauge("kubelet_active_pods", "Pods that hold resources.", &[("static", is_static)], count);
+        page.gauge(
+            "kubelet_active_pods",
+            "Pods that hold resources.",
+            &[("static", is_static)],
+            count,
+        );
     }
 }
 
@@ -75,7 +118,8 @@ fn volumes(context: &Context, page: &mut Page) {
         let (pod, plugins) = (handle.pod(), handle.volume_plugins.lock().clone());
         for plugin in needed(&pod).filter_map(|volume| plugins.get(volume.name())) {
             *counts.entry((plugin.name.clone(), "desired_state_of_world")).or_insert(0.0) += 1.0;
-            *counts.entry((plugin.name.clone(), "actual_state_of_world")).or_insert(0.0) += f64::from(plugin.is_set_up);
+            *counts.entry((plugin.name.clone(), "actual_state_of_world")).or_insert(0.0) +=
+                f64::from(plugin.is_set_up);
         }
         // Several pods may have the same claim.
         for VolumeStats { pvc_ref, fs, .. } in handle.volume_stats.lock().values().cloned() {
@@ -84,10 +128,23 @@ fn volumes(context: &Context, page: &mut Page) {
     }
     for ((plugin, state), count) in counts {
         let labels = [("plugin_name", plugin.as_str()), ("state", state)];
-        page.gauge("volume_manager_total_volumes", "Volumes that pods need, and that are set up.", &labels, count);
+        page.gauge(
+            "volume_manager_total_volumes",
+            "Volumes that pods need, and that are set up.",
+            &labels,
+            count,
+        );
     }
     for ((namespace, claim), usage) in claims {
-        let FsStats { capacity_bytes, available_bytes, used_bytes, inodes, inodes_free, inodes_used, .. } = usage;
+        let FsStats {
+            capacity_bytes,
+            available_bytes,
+            used_bytes,
+            inodes,
+            inodes_free,
+            inodes_used,
+            ..
+        } = usage;
         for (name, help, amount) in [
             ("kubelet_volume_stats_capacity_bytes", "Size of the volume.", capacity_bytes),
             ("kubelet_volume_stats_available_bytes", "Free space of the volume.", available_bytes),
@@ -97,7 +154,12 @@ fn volumes(context: &Context, page: &mut Page) {
             ("kubelet_volume_stats_inodes_used", "Used inodes of the volume.", inodes_used),
         ] {
             let Some(amount) = amount else { continue };
-            page.gauge(name, help, &[("namespace", &namespace), ("persistentvolumeclaim", &claim)], amount as f64);
+            page.gauge(
+                name,
+                help,
+                &[("namespace", &namespace), ("persistentvolumeclaim", &claim)],
+                amount as f64,
+            );
         }
     }
 }
@@ -108,14 +170,32 @@ pub fn of_probes(context: &Context) -> Page {
     // One that is removed may have a successor of its name, and so the same labels.
     for handle in context.pods.active().iter().filter(|handle| !handle.is_removed()) {
         let pod = handle.pod();
-        let [namespace, name, uid] = [pod.metadata().namespace(), pod.metadata().name(), pod.metadata().uid()];
+        let [namespace, name, uid] =
+            [pod.metadata().namespace(), pod.metadata().name(), pod.metadata().uid()];
         for (container, kind, counts) in handle.probe_counts.lock().iter() {
             let kind = format!("{kind:?}");
-            let labels = [("container", &**container), ("namespace", namespace), ("pod", name), ("probe_type", &kind)];
-            page.histogram("prober_probe_duration_seconds", "Time of a probe.", &labels, &counts.times);
-            for (result, runs) in ProbeCounts::RESULTS.into_iter().zip(counts.results).filter(|(_, runs)| *runs > 0) {
+            let labels = [
+                ("container", &**container),
+                ("namespace", namespace),
+                ("pod", name),
+                ("probe_type", &kind),
+            ];
+            page.histogram(
+                "prober_probe_duration_seconds",
+                "Time of a probe.",
+                &labels,
+                &counts.times,
+            );
+            for (result, runs) in
+                ProbeCounts::RESULTS.into_iter().zip(counts.results).filter(|(_, runs)| *runs > 0)
+            {
                 let labels = [&labels[..], &[("pod_uid", uid), ("result", result)]].concat();
-                page.counter("prober_probe_total", "Runs of a probe, by their result.", &labels, runs as f64);
+                page.counter(
+                    "prober_probe_total",
+                    "Runs of a probe, by their result.",
+                    &labels,
+                    runs as f64,
+                );
             }
         }
     }

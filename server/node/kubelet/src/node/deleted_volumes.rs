@@ -41,7 +41,8 @@ impl DeletionTimers {
     fn is_oldest_expired(&self, node: &Node, now: Instant, now_us: i64, keep: Duration) -> bool {
         let deleted = deleted(node);
         let Some(&(at_us, name)) = deleted.first() else { return false };
-        let waited = self.0.get(&(at_us, name.to_owned())).map_or(Duration::ZERO, |since| now - *since);
+        let waited =
+            self.0.get(&(at_us, name.to_owned())).map_or(Duration::ZERO, |since| now - *since);
         // No deletion precedes its Node: an administrator has written that time, to free the space.
         let is_backdated = Some(at_us) < node.metadata().creation_timestamp().us();
         deleted.len() > MOST || (age(at_us, now_us) >= keep && (waited >= keep || is_backdated))
@@ -63,7 +64,8 @@ impl DeletedVolumes {
         loop {
             self.report(context).await?;
             let keep = context.flags.keep_deleted_volumes;
-            let is_due = |node: &Node| self.timers.is_oldest_expired(node, Instant::now(), now_us(), keep);
+            let is_due =
+                |node: &Node| self.timers.is_oldest_expired(node, Instant::now(), now_us(), keep);
             if !is_due(&context.node()) {
                 return Ok(());
             }
@@ -74,7 +76,9 @@ impl DeletedVolumes {
             }
             let (_, name) = deleted(&node)[0];
             if self.erase(context, name).await? {
-                tracing::info!("removed the deleted volume {name}: its time is over, or there are more than {MOST}");
+                tracing::info!(
+                    "removed the deleted volume {name}: its time is over, or there are more than {MOST}"
+                );
             }
         }
     }
@@ -95,7 +99,10 @@ impl DeletedVolumes {
         let mut is_erased = false;
         if let Some(folder) = folder(context, name) {
             if is_in_use(context, &folder).await? {
-                tracing::warn!("the deleted volume {} is in use, so it stays until you remove it", folder.display());
+                tracing::warn!(
+                    "the deleted volume {} is in use, so it stays until you remove it",
+                    folder.display()
+                );
             } else {
                 mounts::remove_tree(folder).await?;
                 is_erased = true;
@@ -107,7 +114,8 @@ impl DeletedVolumes {
 
     async fn report(&mut self, context: &Context) -> Result<()> {
         while let Some(name) = self.unreported.first() {
-            let patch = typed!(Node { metadata: { annotations: { format!("{RELEASED}{name}") => null } } });
+            let patch =
+                typed!(Node { metadata: { annotations: { format!("{RELEASED}{name}") => null } } });
             context.client.merge(&context.node_path(), patch.json()).await?;
             self.unreported.pop_first();
         }
@@ -129,8 +137,13 @@ pub fn list(context: &Context) -> Vec<Candidate> {
 
 /// The bytes of each deleted volume, by its name.
 pub async fn sizes(context: &Context) -> Result<BTreeMap<String, i64>> {
-    let folders: Vec<_> = deleted(&context.node()).into_iter().filter_map(|(_, name)| folder(context, name)).collect();
-    let measure = move || folders.iter().map(|it| (files::name(it).to_owned(), files::disk_usage(it))).collect();
+    let folders: Vec<_> = deleted(&context.node())
+        .into_iter()
+        .filter_map(|(_, name)| folder(context, name))
+        .collect();
+    let measure = move || {
+        folders.iter().map(|it| (files::name(it).to_owned(), files::disk_usage(it))).collect()
+    };
     Ok(tokio::task::spawn_blocking(measure).await?)
 }
 
@@ -139,7 +152,9 @@ fn age(at_us: i64, now_us: i64) -> Duration {
 }
 
 fn folder(context: &Context, name: &str) -> Option<PathBuf> {
-    files::list(&context.flags.local_volumes_dir()).into_iter().find(|folder| files::name(folder) == name)
+    files::list(&context.flags.local_volumes_dir())
+        .into_iter()
+        .find(|folder| files::name(folder) == name)
 }
 
 /// The cached Node may not show yet that a volume is back.
@@ -162,7 +177,12 @@ async fn wait_for_deleted_pods(context: &Context) {
 /// Whether a pod names the folder, or any process has it mounted.
 async fn is_in_use(context: &Context, folder: &Path) -> Result<bool> {
     for pod in context.pods.active().iter().map(|handle| handle.pod()) {
-        if pod.spec().volumes().iter().any(|volume| Path::new(volume.host_path().path()).starts_with(folder)) {
+        if pod
+            .spec()
+            .volumes()
+            .iter()
+            .any(|volume| Path::new(volume.host_path().path()).starts_with(folder))
+        {
             return Ok(true);
         }
     }
@@ -173,8 +193,9 @@ async fn is_in_use(context: &Context, folder: &Path) -> Result<bool> {
 /// The time of deletion and the name of each deleted volume, the oldest first. One without a time counts as very old.
 fn deleted(node: &Node) -> Vec<(i64, &str)> {
     let annotations = node.metadata().annotations().iter();
-    let mut deleted: Vec<_> =
-        annotations.filter_map(|(key, at)| Some((time::parse(at).unwrap_or(0), key.strip_prefix(RELEASED)?))).collect();
+    let mut deleted: Vec<_> = annotations
+        .filter_map(|(key, at)| Some((time::parse(at).unwrap_or(0), key.strip_prefix(RELEASED)?)))
+        .collect();
     deleted.sort_unstable();
     deleted
 }
@@ -222,9 +243,12 @@ mod tests {
             let start = Instant::now();
             let mut timers = DeletionTimers::default();
             timers.update(&node, start);
-            timers.is_oldest_expired(&node, start + keep, now_us, keep).then(|| deleted(&node)[0].1.to_owned())
+            timers
+                .is_oldest_expired(&node, start + keep, now_us, keep)
+                .then(|| deleted(&node)[0].1.to_owned())
         };
-        let (young, old, future) = ("2026-01-02T11:00:00Z", "2026-01-01T12:00:00Z", "2026-01-02T12:00:05Z");
+        let (young, old, future) =
+            ("2026-01-02T11:00:00Z", "2026-01-01T12:00:00Z", "2026-01-02T12:00:05Z");
         assert_eq!(check(&[], 0), None);
         assert_eq!(check(&[young, future], 24), None);
         assert_eq!(check(&[young, old], 24).as_deref(), Some("v1"));

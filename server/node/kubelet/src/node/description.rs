@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use api_types::core::{
-    ContainerImage, Node, NodeAddress, NodeCondition, NodeRuntimeHandler, NodeStatus, Taint, TaintEffect,
+    ContainerImage, Node, NodeAddress, NodeCondition, NodeRuntimeHandler, NodeStatus, Taint,
+    TaintEffect,
 };
 use api_types::quantity::Quantity;
 use api_types::{Amount, ConditionStatus, MapOf, View, fill, typed};
@@ -73,7 +74,8 @@ pub fn node_with(context: &Context, chosen: &[(String, String)]) -> Node {
 
 /// The agent's part of the status, without times, as a patch of the stored one.
 pub async fn status(context: &Context, stored: &NodeStatus) -> NodeStatus {
-    let (mut status, state) = (machine_status(context, stored), context.node_state.borrow().clone());
+    let (mut status, state) =
+        (machine_status(context, stored), context.node_state.borrow().clone());
     let problem = match context.runtime.problem().await {
         _ if state.shutting_down => Some("node is shutting down".to_owned()),
         Ok(problem) => problem,
@@ -85,7 +87,8 @@ pub async fn status(context: &Context, stored: &NodeStatus) -> NodeStatus {
     };
     let mut ready = condition("Ready", problem.is_none(), ["KubeletNotReady", "KubeletReady"]);
     ready.set_message(problem.as_deref().unwrap_or("the node is ready to run pods"));
-    let pressures = PRESSURES.map(|(kind, reasons)| condition(kind, state.pressure.contains(kind), reasons));
+    let pressures =
+        PRESSURES.map(|(kind, reasons)| condition(kind, state.pressure.contains(kind), reasons));
     status.conditions_mut().extend(pressures.into_iter().chain([ready]));
     status.set_volumes_in_use(state.volumes_in_use);
     if let Ok(handlers) = context.runtime.handlers().await {
@@ -101,7 +104,10 @@ pub async fn status(context: &Context, stored: &NodeStatus) -> NodeStatus {
     if let Ok(mut images) = context.runtime.images().await {
         images.sort_by_key(|image| (Reverse(image.size), image.id.clone()));
         let entry = |image: Image| {
-            typed!(ContainerImage { size_bytes: image.size, names: ([image.repo_digests, image.repo_tags].concat()) })
+            typed!(ContainerImage {
+                size_bytes: image.size,
+                names: ([image.repo_digests, image.repo_tags].concat())
+            })
         };
         status.images_mut().extend(images.into_iter().take(IMAGES_MAX).map(entry));
     }
@@ -130,9 +136,9 @@ fn machine_status(context: &Context, stored: &NodeStatus) -> NodeStatus {
     if context.flags.cloud_provider.is_none() || !stored.is_present() {
         fill!(status, addresses: [{ type: "InternalIP", address: context.address }, { type: "Hostname", address: context.name }]);
         let external: BTreeSet<_> = context.flags.node_external_ip.iter().copied().collect();
-        status
-            .addresses_mut()
-            .extend(external.into_iter().map(|address| typed!(NodeAddress { type: "ExternalIP", address })));
+        status.addresses_mut().extend(
+            external.into_iter().map(|address| typed!(NodeAddress { type: "ExternalIP", address })),
+        );
     }
     status
 }
@@ -141,9 +147,11 @@ fn machine_status(context: &Context, stored: &NodeStatus) -> NodeStatus {
 fn resources(context: &Context, stored: &NodeStatus) -> (MapOf<Amount>, MapOf<Amount>) {
     let (flags, huge_pages) = (&context.flags, machine::huge_pages());
     let cores = topology::cpu_count() as i64;
-    let mut capacity = typed!(MapOf<Amount> { "cpu" => cores.to_string(), "pods" => flags.max_pods.to_string() });
+    let mut capacity =
+        typed!(MapOf<Amount> { "cpu" => cores.to_string(), "pods" => flags.max_pods.to_string() });
     let mut allocatable = capacity.clone();
-    allocatable.insert("cpu", Quantity::from_milli((cores * 1000 - reserved(context, "cpu")).max(0)));
+    allocatable
+        .insert("cpu", Quantity::from_milli((cores * 1000 - reserved(context, "cpu")).max(0)));
     let in_pages: i64 = huge_pages.iter().map(|(_, bytes)| bytes).sum();
     let sizes = [
         ("memory", machine::memory().capacity, in_pages),
@@ -159,9 +167,17 @@ fn resources(context: &Context, stored: &NodeStatus) -> (MapOf<Amount>, MapOf<Am
             .map(|t| t.reserve(bytes))
             .sum();
         capacity.insert(name, format!("{}Ki", bytes / 1024));
-        allocatable.insert(name, format!("{}Ki", (bytes - taken - kept_free - reserved(context, name)).max(0) / 1024));
+        allocatable.insert(
+            name,
+            format!("{}Ki", (bytes - taken - kept_free - reserved(context, name)).max(0) / 1024),
+        );
     }
-    for name in stored.capacity().keys().chain(stored.allocatable().keys()).filter(|name| name.contains('/')) {
+    for name in stored
+        .capacity()
+        .keys()
+        .chain(stored.allocatable().keys())
+        .filter(|name| name.contains('/'))
+    {
         allocatable.insert(name, stored.capacity().get(name));
     }
     for (name, (all, healthy)) in &context.node_state.borrow().devices {
@@ -173,8 +189,14 @@ fn resources(context: &Context, stored: &NodeStatus) -> (MapOf<Amount>, MapOf<Am
 
 /// Millicores or bytes of `--system-reserved` and `--kube-reserved`.
 pub fn reserved(context: &Context, resource: &str) -> i64 {
-    let amounts =
-        context.flags.system_reserved.iter().chain(&context.flags.kube_reserved).filter(|(name, _)| name == resource);
-    let sum = amounts.map(|(_, amount)| if resource == "cpu" { amount.milli() } else { amount.value() }).sum();
+    let amounts = context
+        .flags
+        .system_reserved
+        .iter()
+        .chain(&context.flags.kube_reserved)
+        .filter(|(name, _)| name == resource);
+    let sum = amounts
+        .map(|(_, amount)| if resource == "cpu" { amount.milli() } else { amount.value() })
+        .sum();
     context.flags.resources.reserved_milli().filter(|_| resource == "cpu").unwrap_or(sum)
 }

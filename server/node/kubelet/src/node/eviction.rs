@@ -29,7 +29,8 @@ const RELEASE_LIMIT: Duration = Duration::from_secs(30);
 pub async fn run(context: Arc<Context>, mut monitor: Monitor, reclaimer: Arc<Reclaimer>) {
     let (begun, flags) = (Instant::now(), &context.flags);
     let mut gauge = Gauge { pods_dir: flags.pods_dir(), images_dir: None };
-    let signals = || flags.eviction_hard.iter().chain(&flags.eviction_soft).map(|threshold| threshold.signal);
+    let signals =
+        || flags.eviction_hard.iter().chain(&flags.eviction_soft).map(|threshold| threshold.signal);
     signals().for_each(|signal| EVICTIONS.add([signal.name()], 0));
     loop {
         sleep(PERIOD).await;
@@ -46,7 +47,8 @@ pub async fn run(context: Arc<Context>, mut monitor: Monitor, reclaimer: Arc<Rec
         if let Some(Shortage { signal, target, .. }) = shortage
             && let Some(directory) = gauge.directory(signal)
         {
-            match reclaimer.reach(directory, Goal { cause: Cause::Eviction(signal), target }).await {
+            match reclaimer.reach(directory, Goal { cause: Cause::Eviction(signal), target }).await
+            {
                 Ok(false) => {}
                 Ok(true) => {
                     monitor = before;
@@ -61,9 +63,9 @@ pub async fn run(context: Arc<Context>, mut monitor: Monitor, reclaimer: Arc<Rec
             }
         }
 
-        context
-            .node_state
-            .send_if_modified(|state| std::mem::replace(&mut state.pressure, monitor.conditions()) != state.pressure);
+        context.node_state.send_if_modified(|state| {
+            std::mem::replace(&mut state.pressure, monitor.conditions()) != state.pressure
+        });
         let outcome = match shortage {
             Some(shortage) => evict(&context, &gauge, shortage).await,
             None => enforce_storage_limits(&context).await,
@@ -147,14 +149,19 @@ fn shown(pod: &Pod) -> String {
 }
 
 async fn enforce_storage_limits(context: &Context) -> Result<()> {
-    let limited: Vec<_> =
-        context.pods.active().into_iter().filter(|handle| StorageUsage::is_limited(&handle.pod())).collect();
+    let limited: Vec<_> = context
+        .pods
+        .active()
+        .into_iter()
+        .filter(|handle| StorageUsage::is_limited(&handle.pod()))
+        .collect();
     if limited.is_empty() {
         return Ok(());
     }
     let stats = context.runtime.stats().await?;
     for handle in limited {
-        if let Some(kill) = stats::storage(context, &handle, &stats).await?.violation(&handle.pod()) {
+        if let Some(kill) = stats::storage(context, &handle, &stats).await?.violation(&handle.pod())
+        {
             if handle.kill.get().is_none() {
                 tracing::warn!("evicting the pod {}: {}", shown(&handle.pod()), kill.message);
             }

@@ -27,11 +27,19 @@ pub async fn run(context: Arc<Context>) {
 async fn rotate_logs(context: &Context) -> Result<()> {
     let mut outcome = Ok(());
     for handle in context.pods.active() {
-        for instance in handle.report().observed.instances.iter().filter(|instance| instance.alive()) {
+        for instance in
+            handle.report().observed.instances.iter().filter(|instance| instance.alive())
+        {
             let log = context.dirs(&handle.pod()).log(&instance.name, instance.attempt);
             match log.metadata() {
-                Ok(file) if file.len() < context.flags.container_log_max_size.value().unsigned_abs() => continue,
-                Ok(_) => tokio::task::spawn_blocking(move || logs::rotate(&log, now_us())).await??,
+                Ok(file)
+                    if file.len() < context.flags.container_log_max_size.value().unsigned_abs() =>
+                {
+                    continue;
+                }
+                Ok(_) => {
+                    tokio::task::spawn_blocking(move || logs::rotate(&log, now_us())).await??
+                }
                 // An earlier rotation was interrupted.
                 Err(_) => {}
             }
@@ -55,8 +63,8 @@ async fn rotate_runtime_log(context: &Context) -> Result<()> {
 fn copy_and_truncate(log: &Path, max_bytes: u64) -> io::Result<()> {
     let mut file = File::options().read(true).write(true).open(log)?;
     file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(max_bytes)))?;
-    let copied =
-        File::create(log.with_extension("log.1")).and_then(|mut old| io::copy(&mut (&file).take(max_bytes), &mut old));
+    let copied = File::create(log.with_extension("log.1"))
+        .and_then(|mut old| io::copy(&mut (&file).take(max_bytes), &mut old));
     // Also if the disk has no room for the copy.
     file.set_len(0)?;
     copied.map(drop)

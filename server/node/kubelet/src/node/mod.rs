@@ -29,8 +29,9 @@ pub fn start(context: &Arc<Context>, tasks: &mut JoinSet<()>) -> Result<()> {
     resources::start(context, description::reserved(context, "cpu"), tasks)?;
     let node = description::node(context);
     let shares = Limits::new(&amounts(node.status().allocatable()), &Amounts::new());
-    let memory_bytes =
-        amounts(node.status().capacity()).get("memory").map(|all| all - description::reserved(context, "memory"));
+    let memory_bytes = amounts(node.status().capacity())
+        .get("memory")
+        .map(|all| all - description::reserved(context, "memory"));
     if context.cgroups.driver() == CgroupDriver::Systemd
         && let Err(error) = slices::exempt_from_shutdown(&context.cgroups.path(""))
     {

@@ -71,7 +71,9 @@ impl Reclaimer {
         unused_images::list(&self.context).await?;
         let directory = PathBuf::from(runtime.image_folder().await?);
         let (disk, _) = machine::disk(&directory);
-        if let Some(goal) = Goal::of_images(disk.capacity, disk.available, flags.image_gc_high_threshold) {
+        if let Some(goal) =
+            Goal::of_images(disk.capacity, disk.available, flags.image_gc_high_threshold)
+        {
             self.reach(&directory, goal).await?;
         }
         pull_records.forget_removed(runtime).await
@@ -81,7 +83,8 @@ impl Reclaimer {
     fn goals(&self) -> Vec<(PathBuf, Goal)> {
         let flags = &self.context.flags;
         let master = (self.context.master_disk)();
-        let mut goals = Vec::from_iter(master.map(|disk| (disk.data_dir, Goal::of_master(disk.reserve_bytes))));
+        let mut goals =
+            Vec::from_iter(master.map(|disk| (disk.data_dir, Goal::of_master(disk.reserve_bytes))));
         if deleted_volumes::list(&self.context).is_empty() {
             return goals;
         }
@@ -89,11 +92,18 @@ impl Reclaimer {
         let directory = flags.local_volumes_dir();
         let (Supply { capacity, available }, _) = machine::disk(&directory);
         if let Some(percent) = flags.deleted_volumes_high_threshold {
-            goals.push((directory, Goal::of_volumes(capacity, available, percent, flags.image_gc_high_threshold)));
+            goals.push((
+                directory,
+                Goal::of_volumes(capacity, available, percent, flags.image_gc_high_threshold),
+            ));
         } else if !machine::is_same_disk(&directory, &flags.pods_dir())
-            && let Some(threshold) = flags.eviction_hard.iter().find(|threshold| threshold.signal == Signal::Disk)
+            && let Some(threshold) =
+                flags.eviction_hard.iter().find(|threshold| threshold.signal == Signal::Disk)
         {
-            goals.push((directory, Goal { cause: Cause::VolumeDisk, target: threshold.reserve(capacity) }));
+            goals.push((
+                directory,
+                Goal { cause: Cause::VolumeDisk, target: threshold.reserve(capacity) },
+            ));
         }
         goals
     }
@@ -143,7 +153,10 @@ impl Pass<'_> {
             }
             let Some(next) = next else { break };
             if next.class == Class::DeletedVolume && !self.is_worth_erasing().await? {
-                tracing::debug!("{}, but erasing the deleted volumes would not help", self.goal.cause);
+                tracing::debug!(
+                    "{}, but erasing the deleted volumes would not help",
+                    self.goal.cause
+                );
                 break;
             }
 
@@ -151,7 +164,12 @@ impl Pass<'_> {
             let available = self.supply().available;
             match self.remove(&next).await {
                 Ok(true) => {
-                    tracing::info!(available, wanted = self.goal.target, "removed {next}: {}", self.goal.cause);
+                    tracing::info!(
+                        available,
+                        wanted = self.goal.target,
+                        "removed {next}: {}",
+                        self.goal.cause
+                    );
                     unsettled = Some(next.class);
                 }
                 Ok(false) => {}
@@ -165,7 +183,11 @@ impl Pass<'_> {
                 }
             }
             // No further volume goes merely because the space of this one is slow to show.
-            if self.volume_bytes.remove(&next.id).is_some_and(|bytes| available + bytes >= self.goal.target) {
+            if self
+                .volume_bytes
+                .remove(&next.id)
+                .is_some_and(|bytes| available + bytes >= self.goal.target)
+            {
                 self.settle().await;
                 unsettled = None;
             }
@@ -198,12 +220,21 @@ impl Pass<'_> {
     }
 
     async fn candidates_of_runtime(&self) -> Result<Vec<Candidate>> {
-        let has_images = machine::is_same_disk(self.directory, Path::new(&self.context.runtime.image_folder().await?));
+        let has_images = machine::is_same_disk(
+            self.directory,
+            Path::new(&self.context.runtime.image_folder().await?),
+        );
         let has_logs = machine::is_same_disk(self.directory, &self.context.flags.pod_logs_dir);
-        let mut candidates = if has_images { unused_images::list(self.context).await? } else { Vec::new() };
+        let mut candidates =
+            if has_images { unused_images::list(self.context).await? } else { Vec::new() };
         if (has_images || has_logs) && !finished_containers(self.context).is_empty() {
             let class = Class::FinishedContainers;
-            candidates.push(Candidate { class, id: String::new(), name: String::new(), idle: Duration::ZERO });
+            candidates.push(Candidate {
+                class,
+                id: String::new(),
+                name: String::new(),
+                idle: Duration::ZERO,
+            });
         }
         Ok(candidates)
     }
@@ -213,7 +244,10 @@ impl Pass<'_> {
             self.volume_bytes = deleted_volumes::sizes(self.context).await?;
         }
         // Measuring takes time, in which space may have become free.
-        Ok(!self.is_met() && self.goal.is_worth_erasing(self.supply().available, self.volume_bytes.values().sum()))
+        Ok(!self.is_met()
+            && self
+                .goal
+                .is_worth_erasing(self.supply().available, self.volume_bytes.values().sum()))
     }
 
     /// Tells whether anything was removed.
@@ -254,7 +288,8 @@ fn finished_containers(context: &Context) -> Vec<(Arc<PodHandle>, Instance)> {
         // A status that the API does not have yet would be lost with an agent that restarts.
         if handle.is_released() && !handle.is_removed() && !is_unfinished(&handle.stored.borrow()) {
             let report = handle.report();
-            let present = report.observed.instances.iter().filter(|instance| !instance.sandbox_id.is_empty());
+            let present =
+                report.observed.instances.iter().filter(|instance| !instance.sandbox_id.is_empty());
             found.extend(present.map(|instance| (handle.clone(), instance.clone())));
         }
     }
@@ -265,6 +300,7 @@ fn finished_containers(context: &Context) -> Vec<(Arc<PodHandle>, Instance)> {
 async fn collect_layers(context: &Context) -> Result<()> {
     const LEASE: &str = "trireme-reclaim";
     // An earlier attempt may have left it.
-    let _ = program::run(program::ctr(&context.flags).args(["leases", "create", "--id", LEASE])).await;
+    let _ =
+        program::run(program::ctr(&context.flags).args(["leases", "create", "--id", LEASE])).await;
     program::run(program::ctr(&context.flags).args(["leases", "delete", "--sync", LEASE])).await
 }

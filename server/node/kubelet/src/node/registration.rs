@@ -42,23 +42,31 @@ struct StatusWriter {
 }
 
 pub async fn keep_node(context: Arc<Context>) {
-    let mut versions =
-        Reflector::new(&context.client, format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}", context.name));
-    let (mut stored, mut state) = (Node::from_json(single(versions.next().await)), context.node_state.subscribe());
+    let mut versions = Reflector::new(
+        &context.client,
+        format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}", context.name),
+    );
+    let (mut stored, mut state) =
+        (Node::from_json(single(versions.next().await)), context.node_state.subscribe());
     if stored.is_present() && !stored.status().conditions().is_true("Ready") {
         context.node.send_replace(stored.clone());
         if timeout(POD_STATUS_LIMIT, Box::pin(wait_for_pod_statuses(&context))).await.is_err() {
             tracing::warn!("the node reports itself before all of its pods");
         }
     }
-    let mut writer =
-        StatusWriter { written: NodeStatus::default(), written_at: Instant::now(), runtime_seen_at: Instant::now() };
+    let mut writer = StatusWriter {
+        written: NodeStatus::default(),
+        written_at: Instant::now(),
+        runtime_seen_at: Instant::now(),
+    };
     loop {
         if stored.is_present() {
             context.node.send_replace(stored.clone());
         }
-        let outcome =
-            writer.write(&context, &stored).await.inspect_err(|error| tracing::warn!(%error, "cannot write the Node"));
+        let outcome = writer
+            .write(&context, &stored)
+            .await
+            .inspect_err(|error| tracing::warn!(%error, "cannot write the Node"));
         let ready = stored.status().conditions().is_true("Ready");
         tokio::select! {
             change = versions.next() => stored = Node::from_json(single(change)),
@@ -72,10 +80,22 @@ pub async fn keep_node(context: Arc<Context>) {
 /// Node's condition keeps them out of their Services.
 async fn wait_for_pod_statuses(context: &Context) {
     let is_current = |handle: &PodHandle| {
-        let is_ready = handle.report.borrow().status.as_ref().is_some_and(|it| it.conditions().is_true("Ready"));
-        is_ready || !handle.stored.borrow().as_ref().is_some_and(|pod| pod.status().conditions().is_true("Ready"))
+        let is_ready = handle
+            .report
+            .borrow()
+            .status
+            .as_ref()
+            .is_some_and(|it| it.conditions().is_true("Ready"));
+        is_ready
+            || !handle
+                .stored
+                .borrow()
+                .as_ref()
+                .is_some_and(|pod| pod.status().conditions().is_true("Ready"))
     };
-    while !context.node_state.borrow().are_pods_listed || !context.pods.all().iter().all(|handle| is_current(handle)) {
+    while !context.node_state.borrow().are_pods_listed
+        || !context.pods.all().iter().all(|handle| is_current(handle))
+    {
         sleep(POD_STATUS_POLL).await;
     }
 }
@@ -116,7 +136,10 @@ fn replace_external_ips(context: &Context, stored: &Node, patch: &mut Node) {
     }
     patch.metadata_mut().annotations_mut().insert(SERVES_EXTERNAL_IPS, is_set.then_some("true"));
     if context.flags.cloud_provider.is_none() {
-        patch.status_mut().addresses_mut().extend([NodeAddress::from_json(json!({PATCH_DIRECTIVE: "replace"}))]);
+        patch
+            .status_mut()
+            .addresses_mut()
+            .extend([NodeAddress::from_json(json!({PATCH_DIRECTIVE: "replace"}))]);
     }
 }
 
@@ -131,7 +154,10 @@ async fn register(context: &Context) -> Result<Value, Error> {
     context.client.create(&dry_run, description::node_with(context, &[]).json()).await?;
     let mut allowed = Vec::new();
     for label in &context.flags.node_labels {
-        match context.client.create(&dry_run, description::node_with(context, std::slice::from_ref(label)).json()).await
+        match context
+            .client
+            .create(&dry_run, description::node_with(context, std::slice::from_ref(label)).json())
+            .await
         {
             Ok(_) => allowed.push(label.clone()),
             Err(error) if error.code() == 403 => {
@@ -175,7 +201,8 @@ pub async fn keep_lease(context: Arc<Context>) {
             () = context.fence.renewal_wanted.notified() => {}
         }
         // A master that has lost its power does not close its connections.
-        let is_stuck = unanswered_since.take_if(|since| since.elapsed() > MASTER_PATIENCE).is_some();
+        let is_stuck =
+            unanswered_since.take_if(|since| since.elapsed() > MASTER_PATIENCE).is_some();
         renewals.push(renew(&context, is_stuck && !context.fence.pods().is_empty()));
         unanswered_since.get_or_insert_with(Instant::now);
         next_at = Instant::now() + period();
@@ -190,7 +217,8 @@ async fn renew(context: &Context, at_next_master: bool) -> bool {
         let sent_us = fence::uptime_us();
         write_lease(context).await.map(|_| sent_us)
     };
-    let outcome = timeout(PERIOD, renewal).await.unwrap_or_else(|late| Err(Error::Broken(late.to_string())));
+    let outcome =
+        timeout(PERIOD, renewal).await.unwrap_or_else(|late| Err(Error::Broken(late.to_string())));
     LEASE_RENEWALS.add([if outcome.is_ok() { "ok" } else { "failed" }], 1);
     match &outcome {
         Ok(sent_us) => sent_us.iter().for_each(|sent_us| context.fence.renewed(*sent_us)),

@@ -32,18 +32,25 @@ pub enum Shutdown {
 pub async fn end_pods(context: &Context, shutdown: Shutdown) {
     context.node_state.send_modify(|state| state.shutting_down = true);
     for (critical, thirds) in [(false, 2), (true, 1)] {
-        let (pods, grace_s) = (context.pods.active(), i64::from(context.flags.shutdown_grace_seconds) * thirds / 3);
-        let ends = pods.iter().filter(|handle| is_critical(&handle.pod()) == critical).map(async |handle| {
-            if shutdown == Shutdown::Planned && survives_boot(&handle.pod()) {
-                suspend(handle, grace_s).await;
-            } else {
-                end(handle, grace_s).await;
-            }
-        });
+        let (pods, grace_s) =
+            (context.pods.active(), i64::from(context.flags.shutdown_grace_seconds) * thirds / 3);
+        let ends = pods.iter().filter(|handle| is_critical(&handle.pod()) == critical).map(
+            async |handle| {
+                if shutdown == Shutdown::Planned && survives_boot(&handle.pod()) {
+                    suspend(handle, grace_s).await;
+                } else {
+                    end(handle, grace_s).await;
+                }
+            },
+        );
         let _ = tokio::time::timeout(seconds(grace_s) + MARGIN, join_all(ends)).await;
     }
     let pods = context.pods.all();
-    let _ = tokio::time::timeout(MARGIN, join_all(pods.iter().map(|handle| delete_if_replaced(context, handle)))).await;
+    let _ = tokio::time::timeout(
+        MARGIN,
+        join_all(pods.iter().map(|handle| delete_if_replaced(context, handle))),
+    )
+    .await;
 }
 
 /// With another restart policy, a container that exits well on SIGTERM would count as having finished its work.
@@ -54,22 +61,33 @@ fn survives_boot(pod: &Pod) -> bool {
 }
 
 fn controller_kind(pod: &Pod) -> Option<&str> {
-    Some(pod.metadata().owner_references().iter().find(|owner| owner.controller() == Some(true))?.kind())
+    Some(
+        pod.metadata()
+            .owner_references()
+            .iter()
+            .find(|owner| owner.controller() == Some(true))?
+            .kind(),
+    )
 }
 
 async fn suspend(handle: &PodHandle, grace_s: i64) {
     let _ = handle.suspend_grace_s.set(grace_s);
     handle.wake.notify_one();
-    let has_stopped = |pod: &Observed| pod.suspend_grace_s.is_some() && !pod.instances.iter().any(Instance::alive);
+    let has_stopped = |pod: &Observed| {
+        pod.suspend_grace_s.is_some() && !pod.instances.iter().any(Instance::alive)
+    };
     let _ = handle.report.subscribe().wait_for(|report| has_stopped(&report.observed)).await;
 }
 
 /// A ReplicaSet never deletes its failed pods, so each shutdown would leave more of them.
 async fn delete_if_replaced(context: &Context, handle: &PodHandle) {
     let pod = handle.pod();
-    let is_shut_down =
-        handle.kill.get().is_some_and(|kill| kill.reason == "Terminated" || kill.reason == "NodeShutdown");
-    if is_shut_down && matches!(controller_kind(&pod), Some("ReplicaSet" | "ReplicationController")) {
+    let is_shut_down = handle
+        .kill
+        .get()
+        .is_some_and(|kill| kill.reason == "Terminated" || kill.reason == "NodeShutdown");
+    if is_shut_down && matches!(controller_kind(&pod), Some("ReplicaSet" | "ReplicationController"))
+    {
         let options = typed!(DeleteOptions { preconditions: { uid: uid(&pod) } });
         // If this fails, the failed pod stays, as it does with the kubelet.
         let _ = context.client.delete(&pod_path(&pod), options.json()).await;

@@ -17,7 +17,9 @@ const ARCHIVES_LIMIT: Duration = Duration::from_secs(30);
 /// The images that neither a pod, nor the runtime, nor an archive has. Records the use of the others.
 pub async fn list(context: &Context) -> Result<Vec<Candidate>> {
     if context.archived_images.lock().is_none() {
-        let _ = timeout(ARCHIVES_LIMIT, context.awaits_archives.subscribe().wait_for(|awaits| !awaits)).await;
+        let _ =
+            timeout(ARCHIVES_LIMIT, context.awaits_archives.subscribe().wait_for(|awaits| !awaits))
+                .await;
     }
     let images = context.runtime.images().await?;
     let used = used(context).await?;
@@ -29,17 +31,31 @@ pub async fn list(context: &Context) -> Result<Vec<Candidate>> {
     let mut candidates = Vec::new();
     for image in images {
         let is_used = image.repo_digests.iter().chain([&image.id]).any(|name| used.contains(name));
-        let last_use = if is_used { now } else { earlier_uses.get(&image.id).copied().unwrap_or(now) };
+        let last_use =
+            if is_used { now } else { earlier_uses.get(&image.id).copied().unwrap_or(now) };
         uses.insert(image.id.clone(), last_use);
 
         // An imported image has no digest of a repository.
-        let class = if image.repo_digests.is_empty() { Class::ImportedImage } else { Class::PulledImage };
-        let is_archived = archived.as_ref().map_or(class == Class::ImportedImage, |ids| ids.contains(&image.id));
+        let class =
+            if image.repo_digests.is_empty() { Class::ImportedImage } else { Class::PulledImage };
+        let is_archived =
+            archived.as_ref().map_or(class == Class::ImportedImage, |ids| ids.contains(&image.id));
         // containerd 1.6 does not pin the pause image.
         let is_pinned = image.pinned || image.repo_tags.iter().any(|tag| tag == PAUSE_IMAGE);
         if !is_used && !is_archived && !is_pinned {
-            let name = image.repo_tags.iter().chain(&image.repo_digests).next().unwrap_or(&image.id).clone();
-            candidates.push(Candidate { class, id: image.id, name, idle: now.saturating_duration_since(last_use) });
+            let name = image
+                .repo_tags
+                .iter()
+                .chain(&image.repo_digests)
+                .next()
+                .unwrap_or(&image.id)
+                .clone();
+            candidates.push(Candidate {
+                class,
+                id: image.id,
+                name,
+                idle: now.saturating_duration_since(last_use),
+            });
         }
     }
     Ok(candidates)
@@ -50,7 +66,9 @@ async fn used(context: &Context) -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for pod in context.pods.active().iter().map(|handle| handle.pod()) {
         names.extend(containers::all(&pod).map(|container| container.spec.image().to_owned()));
-        names.extend(pod.spec().volumes().iter().map(|volume| volume.image().reference().to_owned()));
+        names.extend(
+            pod.spec().volumes().iter().map(|volume| volume.image().reference().to_owned()),
+        );
     }
     names.remove("");
 
@@ -61,6 +79,8 @@ async fn used(context: &Context) -> Result<BTreeSet<String>> {
             used.insert(image.id);
         }
     }
-    used.extend(context.runtime.containers(None).await?.into_iter().map(|container| container.image_ref));
+    used.extend(
+        context.runtime.containers(None).await?.into_iter().map(|container| container.image_ref),
+    );
     Ok(used)
 }

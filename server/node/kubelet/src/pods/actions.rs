@@ -65,7 +65,9 @@ impl Failed {
     /// Records the event of a failed action.
     pub fn record(&self, context: &Context, pod: &Pod, target: &Target) {
         let Self { reason, message, warning } = self;
-        let Target::Container(name) = target else { return context.events.warning(pod, reason, message) };
+        let Target::Container(name) = target else {
+            return context.events.warning(pod, reason, message);
+        };
         let events = context.events.of(pod, containers::named(pod, name));
         match warning {
             Warning::Own => events.warning(reason, message),
@@ -78,9 +80,12 @@ impl Failed {
 /// Records the events of the containers that have begun to back off between two statuses.
 pub fn record_backoffs(context: &Context, pod: &Pod, before: &PodStatus, after: &PodStatus) {
     for container in report::newly_waiting(pod, "CrashLoopBackOff", before, after) {
-        let [name, namespace, uid] = [pod.metadata().name(), pod.metadata().namespace(), pod.metadata().uid()];
-        let message =
-            format!("Back-off restarting failed container {} in pod {name}_{namespace}({uid})", container.name);
+        let [name, namespace, uid] =
+            [pod.metadata().name(), pod.metadata().namespace(), pod.metadata().uid()];
+        let message = format!(
+            "Back-off restarting failed container {} in pod {name}_{namespace}({uid})",
+            container.name
+        );
         context.events.of(pod, container).warning("BackOff", &message);
     }
     for container in report::newly_waiting(pod, "ImagePullBackOff", before, after) {
@@ -113,9 +118,13 @@ impl Executor {
     pub async fn execute(&self, action: Action) -> Result<Done, Failed> {
         match action {
             Action::Mount => {
-                let set_up = volumes::set_up(&self.context, &self.handle, self.observed.sandbox().is_some());
+                let set_up =
+                    volumes::set_up(&self.context, &self.handle, self.observed.sandbox().is_some());
                 let volumes = self.handle.unless_ending(Box::pin(set_up)).await;
-                return Ok(volumes.transpose().map_err(failed("FailedMount"))?.map_or(Done::Plain, Done::Mounted));
+                return Ok(volumes
+                    .transpose()
+                    .map_err(failed("FailedMount"))?
+                    .map_or(Done::Plain, Done::Mounted));
             }
             Action::RunSandbox { attempt } => {
                 let prepared = Box::pin(dra::prepare(&self.context, &self.pod)).await;
@@ -128,7 +137,11 @@ impl Executor {
             Action::Start { name, attempt, backoff_us } => {
                 let outcome = Box::pin(self.start(&name, attempt, backoff_us)).await;
                 if let Some(Container { role, .. }) = containers::named(&self.pod, &name) {
-                    counters::container_start(&self.pod, role, outcome.as_ref().err().map(|failure| failure.reason));
+                    counters::container_start(
+                        &self.pod,
+                        role,
+                        outcome.as_ref().err().map(|failure| failure.reason),
+                    );
                 }
                 outcome?
             }
@@ -177,12 +190,17 @@ impl Executor {
         };
         fs::create_dir_all(context.dirs(&self.pod).logs)?;
         let config = config::sandbox(context, &self.pod, attempt)?;
-        context.runtime.run_sandbox(config, class.handler().to_owned()).await.context("Failed to create pod sandbox")
+        context
+            .runtime
+            .run_sandbox(config, class.handler().to_owned())
+            .await
+            .context("Failed to create pod sandbox")
     }
 
     async fn start(&self, name: &str, attempt: u32, backoff_us: i64) -> Result<(), Failed> {
         let Self { context, pod, observed, volumes, handle } = self;
-        let (Some(container), Some(sandbox)) = (containers::named(pod, name), observed.sandbox()) else {
+        let (Some(container), Some(sandbox)) = (containers::named(pod, name), observed.sandbox())
+        else {
             return Ok(());
         };
         let prepare = Box::pin(async {
@@ -199,7 +217,10 @@ impl Executor {
                 attempt,
                 backoff_us,
             };
-            instance.request().await.map_err(failed_with("CreateContainerConfigError", Warning::Message))
+            instance
+                .request()
+                .await
+                .map_err(failed_with("CreateContainerConfigError", Warning::Message))
         });
         let Some(request) = handle.unless_ending(prepare).await.transpose()? else { return Ok(()) };
         let refused = |reason| {
@@ -209,7 +230,11 @@ impl Executor {
                 warning: Warning::Message,
             }
         };
-        let id = context.runtime.create_container(request).await.map_err(refused("CreateContainerError"))?;
+        let id = context
+            .runtime
+            .create_container(request)
+            .await
+            .map_err(refused("CreateContainerError"))?;
         context.events.of(pod, container).normal("Created", "Container created");
         context.runtime.start_container(&id).await.map_err(refused("RunContainerError"))?;
         context.events.of(pod, container).normal("Started", "Container started");
@@ -217,16 +242,28 @@ impl Executor {
         if container.spec.stdin_once() == Some(true) {
             sleep(seconds(ATTACH_DELAY_S)).await;
         }
-        if let Some(Err(error)) = handle.unless_ending(self.hook(container, &id, Lifecycle::POST_START)).await {
-            context.runtime.stop_container(&id, sync::grace_s(pod, observed)).await.map_err(failed("FailedKillPod"))?;
+        if let Some(Err(error)) =
+            handle.unless_ending(self.hook(container, &id, Lifecycle::POST_START)).await
+        {
+            context
+                .runtime
+                .stop_container(&id, sync::grace_s(pod, observed))
+                .await
+                .map_err(failed("FailedKillPod"))?;
             return Err(failed("FailedPostStartHook")(error));
         }
         Ok(())
     }
 
-    async fn hook(&self, container: Container<'_>, id: &str, name: Field<Lifecycle, LifecycleHandler>) -> Result<()> {
+    async fn hook(
+        &self,
+        container: Container<'_>,
+        id: &str,
+        name: Field<Lifecycle, LifecycleHandler>,
+    ) -> Result<()> {
         let Some(handler) = container.spec.lifecycle().get(name).present() else { return Ok(()) };
-        let subject = Subject { runtime: &self.context.runtime, container, id, ip: self.observed.ip() };
+        let subject =
+            Subject { runtime: &self.context.runtime, container, id, ip: self.observed.ip() };
         Box::pin(subject.run_hook(handler))
             .await
             .with_context(|| format!("{name} hook of container {} failed", container.name))
@@ -248,7 +285,10 @@ impl Executor {
         if let Some(container) = self.container(id)
             && let Err(error) = self.hook(container, id, Lifecycle::PRE_STOP).await
         {
-            self.context.events.of(&self.pod, container).warning("FailedPreStopHook", &format!("{error:#}"));
+            self.context
+                .events
+                .of(&self.pod, container)
+                .warning("FailedPreStopHook", &format!("{error:#}"));
         }
     }
 
@@ -257,23 +297,40 @@ impl Executor {
         if grace_s > 0 && !self.observed.pre_stopped.contains(id) {
             let _ = timeout(seconds(grace_s), self.pre_stop(id)).await;
         }
-        self.context.runtime.stop_container(id, (grace_s - begun.elapsed().as_secs() as i64).max(GRACE_MIN_S)).await
+        self.context
+            .runtime
+            .stop_container(id, (grace_s - begun.elapsed().as_secs() as i64).max(GRACE_MIN_S))
+            .await
     }
 
     async fn resize(&self, id: String) -> Result<Done> {
         let Instance { name, attempt, .. } = self.instance(&id)?;
-        let spec = containers::named(&self.pod, name).context("the container is not in the spec")?.spec;
+        let spec =
+            containers::named(&self.pod, name).context("the container is not in the spec")?.spec;
         let resources = config::container_resources(&self.context, &self.pod, spec);
         // With cgroup v2 the kernel would kill the container.
-        let used = self.context.runtime.stats().await?.get(&id).map_or(0, |stats| stats.working_set_bytes());
+        let used = self
+            .context
+            .runtime
+            .stats()
+            .await?
+            .get(&id)
+            .map_or(0, |stats| stats.working_set_bytes());
         let limit = resources.memory_limit_in_bytes;
         ensure!(
             limit == 0 || used < limit,
             "attempting to set container {name:?} memory limit ({limit}) below current usage ({used})"
         );
         self.context.runtime.resize_container(&id, resources).await?;
-        files::replace(&self.context.dirs(&self.pod).resources(name, *attempt), spec.resources().json().to_string())?;
-        Ok(Done::Resized(id, spec.resources().present().cloned(), resize::inherited_limits(&self.pod, spec)))
+        files::replace(
+            &self.context.dirs(&self.pod).resources(name, *attempt),
+            spec.resources().json().to_string(),
+        )?;
+        Ok(Done::Resized(
+            id,
+            spec.resources().present().cloned(),
+            resize::inherited_limits(&self.pod, spec),
+        ))
     }
 
     async fn remove(&self, id: &str) -> Result<()> {
@@ -290,7 +347,9 @@ impl Executor {
         volumes::tear_down(context, &self.pod).await.and(unprepared)?;
         // Its logs and writable layers may be what has filled the disk.
         if self.observed.kill.as_ref().is_some_and(|kill| kill.reason == "Evicted") {
-            for instance in self.observed.instances.iter().filter(|instance| !instance.sandbox_id.is_empty()) {
+            for instance in
+                self.observed.instances.iter().filter(|instance| !instance.sandbox_id.is_empty())
+            {
                 self.remove(&instance.id).await?;
             }
         }
@@ -314,6 +373,10 @@ impl Executor {
     }
 
     fn instance(&self, id: &str) -> Result<&Instance> {
-        self.observed.instances.iter().find(|instance| instance.id == id).context("the container is not known")
+        self.observed
+            .instances
+            .iter()
+            .find(|instance| instance.id == id)
+            .context("the container is not known")
     }
 }

@@ -15,18 +15,30 @@ use crate::resources;
 const RELEASE_LIMIT_S: i64 = 10;
 
 pub async fn admit(context: &Context, pod: &Pod) -> Result<(), Kill> {
-    let others =
-        if is_critical(pod) { context.pods.active().iter().map(|handle| handle.pod()).collect() } else { Vec::new() };
+    let others = if is_critical(pod) {
+        context.pods.active().iter().map(|handle| handle.pod()).collect()
+    } else {
+        Vec::new()
+    };
     let sysctls = &context.flags.allowed_unsafe_sysctls;
     let usable = |node| context.resources.ledger().without_devices(pod, node);
     let known = usable(context.node());
     if context.allocations.lock().admit(pod, &known, sysctls).is_err() {
         // The scheduler may have seen a newer Node than the watch has brought.
-        let node = context.client.get(&context.node_path()).await.map_or(known, |node| usable(Node::from_json(node)));
+        let node = context
+            .client
+            .get(&context.node_path())
+            .await
+            .map_or(known, |node| usable(Node::from_json(node)));
         let victims = context.allocations.lock().admit_preempting(pod, &node, sysctls, &others)?;
-        let handles: Vec<_> = victims.iter().filter_map(|victim| context.pods.get(uid(victim))).collect();
+        let handles: Vec<_> =
+            victims.iter().filter_map(|victim| context.pods.get(uid(victim))).collect();
         handles.iter().for_each(|handle| handle.end(Kill::preemption()));
-        let grace_s = victims.iter().map(|victim| sync::grace_s(victim, &Observed::default())).max().unwrap_or(0);
+        let grace_s = victims
+            .iter()
+            .map(|victim| sync::grace_s(victim, &Observed::default()))
+            .max()
+            .unwrap_or(0);
         let released = async {
             for handle in &handles {
                 handle.released().await;
@@ -38,12 +50,18 @@ pub async fn admit(context: &Context, pod: &Pod) -> Result<(), Kill> {
 }
 
 /// Grants a resize. The error has the reason and the message of the condition `PodResizePending`.
-pub fn resize(context: &Context, granted: &Pod, desired: &Pod) -> Result<(), (&'static str, String)> {
+pub fn resize(
+    context: &Context,
+    granted: &Pod,
+    desired: &Pod,
+) -> Result<(), (&'static str, String)> {
     if let Some(message) = context.resources.ledger().forbids_resize(granted, desired) {
         context.allocations.lock().withdraw_resize(desired.metadata().uid());
         return Err(("Infeasible", message.to_owned()));
     }
     let node = context.resources.ledger().without_devices(desired, context.node());
     let outcome = context.allocations.lock().resize(desired, &node, now_us());
-    outcome.map_err(|shortage| (if shortage.infeasible { "Infeasible" } else { "Deferred" }, shortage.message))
+    outcome.map_err(|shortage| {
+        (if shortage.infeasible { "Infeasible" } else { "Deferred" }, shortage.message)
+    })
 }

@@ -27,8 +27,14 @@ pub async fn begin(context: &Context, pod: &Pod) -> Option<Fencing> {
         "The agent does not see the processes of the container runtime"
     } else if let Some(root) = context.cgroups.hierarchy("pids") {
         let cgroup = root.join(context.cgroups.path(&Cgroups::of_pod(pod)).trim_start_matches('/'));
-        let Err(error) = context.fence.add(uid(pod), failover, cgroup).await else { return Some(Fencing::Promised) };
-        context.events.warning(pod, "FailedFencing", &format!("Cannot start the pod's watchdog: {error}"));
+        let Err(error) = context.fence.add(uid(pod), failover, cgroup).await else {
+            return Some(Fencing::Promised);
+        };
+        context.events.warning(
+            pod,
+            "FailedFencing",
+            &format!("Cannot start the pod's watchdog: {error}"),
+        );
         "The pod's watchdog could not be started"
     } else {
         "The node lacks the cgroup controller pids"
@@ -42,5 +48,7 @@ async fn sees_containers(context: &Context) -> bool {
         return true;
     }
     let socket = UnixStream::connect(context.flags.runtime_socket()).await;
-    socket.and_then(|socket| socket.peer_cred()).is_ok_and(|peer| peer.pid().is_some_and(|pid| pid > 0))
+    socket
+        .and_then(|socket| socket.peer_cred())
+        .is_ok_and(|peer| peer.pid().is_some_and(|pid| pid > 0))
 }

@@ -51,13 +51,17 @@ pub struct Subject<'a> {
 impl Subject<'_> {
     pub async fn run_hook(&self, hook: &LifecycleHandler) -> Result<()> {
         if let Some(exec) = hook.exec().present() {
-            let ended = self.runtime.exec_sync(self.id, exec.command().to_vec(), HOOK_LIMIT_S).await?;
+            let ended =
+                self.runtime.exec_sync(self.id, exec.command().to_vec(), HOOK_LIMIT_S).await?;
             ensure!(ended.exit_code == 0, "exit code {}: {}", ended.exit_code, output(&ended));
             Ok(())
         } else if let Some(action) = hook.http_get().present() {
             self.get(action, "kube-lifecycle/1.37").await.map(drop)
         } else {
-            sleep(seconds(hook.sleep().present().context("the hook has no handler")?.seconds().unwrap_or(0))).await;
+            sleep(seconds(
+                hook.sleep().present().context("the hook has no handler")?.seconds().unwrap_or(0),
+            ))
+            .await;
             Ok(())
         }
     }
@@ -67,12 +71,16 @@ impl Subject<'_> {
         if let Some(exec) = probe.exec().present() {
             return self.exec(exec, limit_s).await;
         }
-        let http = probe.http_get().present().map(|action| self.address(action.host(), action.port()));
-        let tcp = || probe.tcp_socket().present().map(|action| self.address(action.host(), action.port()));
+        let http =
+            probe.http_get().present().map(|action| self.address(action.host(), action.port()));
+        let tcp = || {
+            probe.tcp_socket().present().map(|action| self.address(action.host(), action.port()))
+        };
         if let Some(Err(error)) = http.or_else(tcp) {
             return Outcome::Unknown(error.to_string());
         }
-        let outcome = timeout(seconds(limit_s), self.dial(probe)).await.context("no answer").flatten();
+        let outcome =
+            timeout(seconds(limit_s), self.dial(probe)).await.context("no answer").flatten();
         outcome.unwrap_or_else(|error| Outcome::Failure(format!("{error:#}")))
     }
 
@@ -84,10 +92,12 @@ impl Subject<'_> {
         match self.runtime.exec_sync(self.id, command, limit_s).await {
             Ok(ended) if ended.exit_code == 0 => Outcome::Success,
             Ok(ended) => Outcome::Failure(output(&ended)),
-            Err(error) if grpc::code(&error) == Some(tonic::Code::DeadlineExceeded) => Outcome::Failure(format!(
-                "command timed out: {:?} timed out after {limit_s}s",
-                exec.command().to_vec().join(" ")
-            )),
+            Err(error) if grpc::code(&error) == Some(tonic::Code::DeadlineExceeded) => {
+                Outcome::Failure(format!(
+                    "command timed out: {:?} timed out after {limit_s}s",
+                    exec.command().to_vec().join(" ")
+                ))
+            }
             Err(error) => Outcome::Unknown(format!("{error:#}")),
         }
     }
@@ -103,14 +113,17 @@ impl Subject<'_> {
             );
             if status.is_redirection() {
                 let body = start_of(answer.into_body()).await?;
-                return Ok(Outcome::Warning(format!("Probe terminated redirects, Response body: {body}")));
+                return Ok(Outcome::Warning(format!(
+                    "Probe terminated redirects, Response body: {body}"
+                )));
             }
         } else if let Some(action) = probe.grpc().present() {
             let request = HealthCheckRequest { service: action.service().to_owned() };
-            let answer: HealthCheckResponse =
-                Connection::tcp(&self.address("", IntOrString::of(action.json_at(GRPCAction::PORT)))?)?
-                    .call("grpc.health.v1.Health/Check", request, CALL_LIMIT)
-                    .await?;
+            let answer: HealthCheckResponse = Connection::tcp(
+                &self.address("", IntOrString::of(action.json_at(GRPCAction::PORT)))?,
+            )?
+            .call("grpc.health.v1.Health/Check", request, CALL_LIMIT)
+            .await?;
             ensure!(
                 answer.status() == ServingStatus::Serving,
                 "service unhealthy (responded with {:?})",
@@ -124,22 +137,31 @@ impl Subject<'_> {
 
     fn address(&self, host: &str, port: &IntOrString) -> Result<String> {
         let host = if host.is_empty() { self.ip } else { host };
-        let port = self.container.port(port).with_context(|| format!("port {} not found", port.json()))?;
+        let port =
+            self.container.port(port).with_context(|| format!("port {} not found", port.json()))?;
         Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
     }
 
     async fn get(&self, action: &HTTPGetAction, user_agent: &str) -> Result<Response<Incoming>> {
-        let (scheme, path) =
-            (action.text(HTTPGetAction::SCHEME).unwrap_or("http"), action.path().trim_start_matches('/'));
+        let (scheme, path) = (
+            action.text(HTTPGetAction::SCHEME).unwrap_or("http"),
+            action.path().trim_start_matches('/'),
+        );
         let (mut url, mut headers) = (
-            Url::parse(&format!("{scheme}://{}/{path}", self.address(action.host(), action.port())?))?,
+            Url::parse(&format!(
+                "{scheme}://{}/{path}",
+                self.address(action.host(), action.port())?
+            ))?,
             HeaderMap::new(),
         );
         for given in action.http_headers() {
             headers.append(HeaderName::try_from(given.name())?, given.value().parse()?);
         }
-        for (name, value) in [(header::USER_AGENT, user_agent), (header::ACCEPT, "*/*"), (header::CONNECTION, "close")]
-        {
+        for (name, value) in [
+            (header::USER_AGENT, user_agent),
+            (header::ACCEPT, "*/*"),
+            (header::CONNECTION, "close"),
+        ] {
             headers.entry(name).or_insert(value.parse()?);
         }
         // An empty value is the way to leave one of these out.
@@ -149,9 +171,17 @@ impl Subject<'_> {
             }
         }
         for _ in 0..REDIRECTS_MAX {
-            let answer = Box::pin(get(&url, headers.clone())).await.with_context(|| format!("Get \"{url}\""))?;
-            match answer.headers().get(header::LOCATION).and_then(|location| url.join(location.to_str().ok()?).ok()) {
-                Some(next) if answer.status().is_redirection() && next.host() == url.host() => url = next,
+            let answer = Box::pin(get(&url, headers.clone()))
+                .await
+                .with_context(|| format!("Get \"{url}\""))?;
+            match answer
+                .headers()
+                .get(header::LOCATION)
+                .and_then(|location| url.join(location.to_str().ok()?).ok())
+            {
+                Some(next) if answer.status().is_redirection() && next.host() == url.host() => {
+                    url = next
+                }
                 _ => return Ok(answer),
             }
         }
@@ -168,7 +198,8 @@ async fn connect(address: &str) -> Result<TcpStream> {
 }
 
 async fn get(url: &Url, mut headers: HeaderMap) -> Result<Response<Incoming>> {
-    let server = Address::new(url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or(0));
+    let server =
+        Address::new(url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or(0));
     let tls = if url.scheme() == "https" { Some(probe_tls::config()?) } else { None };
     let mut request = Request::get(&url[Position::BeforePath..Position::AfterQuery]).body(())?;
     headers.entry(header::HOST).or_insert(url.authority().parse()?);

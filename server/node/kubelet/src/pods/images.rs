@@ -23,7 +23,11 @@ use crate::host::files;
 use crate::registry;
 
 /// The image of a container, and those of the volumes that it mounts.
-pub async fn ensure_all(context: &Context, pod: &Pod, container: Container<'_>) -> Result<Images, Failed> {
+pub async fn ensure_all(
+    context: &Context,
+    pod: &Pod,
+    container: Container<'_>,
+) -> Result<Images, Failed> {
     let puller = Puller { context, pod, events: context.events.of(pod, container) };
     let root = puller.ensure(container.spec.image(), container.spec.image_pull_policy()).await?;
     let mut images = Images { root, ..Images::default() };
@@ -31,8 +35,12 @@ pub async fn ensure_all(context: &Context, pod: &Pod, container: Container<'_>) 
         if volume.image().is_present()
             && container.spec.volume_mounts().iter().any(|mount| mount.name() == volume.name())
         {
-            let image = puller.ensure(volume.image().reference(), volume.image().pull_policy()).await?;
-            images.volumes.insert(volume.name().to_owned(), ImageSpec::new(&image.id, volume.image().reference()));
+            let image =
+                puller.ensure(volume.image().reference(), volume.image().pull_policy()).await?;
+            images.volumes.insert(
+                volume.name().to_owned(),
+                ImageSpec::new(&image.id, volume.image().reference()),
+            );
         }
     }
     // A short job ends between two looks of the reclaimer.
@@ -70,13 +78,21 @@ impl Puller<'_> {
                 .await
                 .map_err(failed_with("ImageInspectError", Warning::Message))?
         {
-            let message = format!("Container image {name:?} already present on machine and can be accessed by the pod");
+            let message = format!(
+                "Container image {name:?} already present on machine and can be accessed by the pod"
+            );
             self.events.normal("Pulled", &message);
             return Ok(image);
         }
         if policy == Some(PullPolicy::Never) {
-            let message = format!("Container image {name:?} is not present with pull policy of Never");
-            return Err(self.refuse("ErrImageNeverPull", "ErrImageNeverPull", Warning::Reason, message));
+            let message =
+                format!("Container image {name:?} is not present with pull policy of Never");
+            return Err(self.refuse(
+                "ErrImageNeverPull",
+                "ErrImageNeverPull",
+                Warning::Reason,
+                message,
+            ));
         }
         Box::pin(self.pull(name, &repository, present_id)).await.map_err(|error| {
             self.events.warning("Failed", &format!("Failed to pull image {name:?}: {error:#}"));
@@ -88,13 +104,21 @@ impl Puller<'_> {
     async fn wait_for_archives(&self, name: &str) {
         let mut awaits_archives = self.context.awaits_archives.subscribe();
         if *awaits_archives.borrow() && matches!(self.context.runtime.image(name).await, Ok(None)) {
-            self.events
-                .normal("WaitingForImport", &format!("Image {name:?} may be in an archive that the node is importing"));
+            self.events.normal(
+                "WaitingForImport",
+                &format!("Image {name:?} may be in an archive that the node is importing"),
+            );
             let _ = awaits_archives.wait_for(|awaits| !awaits).await;
         }
     }
 
-    fn refuse(&self, event: &str, reason: &'static str, warning: Warning, message: String) -> Failed {
+    fn refuse(
+        &self,
+        event: &str,
+        reason: &'static str,
+        warning: Warning,
+        message: String,
+    ) -> Failed {
         self.events.warning(event, &message);
         Failed { reason, message, warning }
     }
@@ -110,7 +134,12 @@ impl Puller<'_> {
     }
 
     /// Pulls an image, and records which login it took.
-    async fn pull(&self, name: &str, repository: &str, present_id: Option<String>) -> Result<Image> {
+    async fn pull(
+        &self,
+        name: &str,
+        repository: &str,
+        present_id: Option<String>,
+    ) -> Result<Image> {
         let (Context { runtime, pull_records, .. }, begun) = (self.context, Instant::now());
         let logins = self.logins(repository).await?;
         self.events.normal("Pulling", &format!("Pulling image {name:?}"));
@@ -131,8 +160,10 @@ impl Puller<'_> {
             files::sync_in_background(&self.context.flags.root_dir.join("containerd"));
         }
         let (took, size) = (begun.elapsed(), image.size);
-        self.events
-            .normal("Pulled", &format!("Successfully pulled image {name:?} in {took:.1?}. Image size: {size} bytes."));
+        self.events.normal(
+            "Pulled",
+            &format!("Successfully pulled image {name:?} in {took:.1?}. Image size: {size} bytes."),
+        );
         Ok(image)
     }
 
@@ -149,7 +180,10 @@ impl Puller<'_> {
             return self.try_logins(name, logins, sandbox).await;
         };
         let mirror_logins = registry::with_cluster_logins(flags, &rewritten, Vec::new());
-        match self.try_logins(&registry::with_repository(name, &rewritten), mirror_logins, sandbox).await {
+        match self
+            .try_logins(&registry::with_repository(name, &rewritten), mirror_logins, sandbox)
+            .await
+        {
             Ok((id, login)) => {
                 registry::rename(flags, runtime, &id, &rewritten, repository).await?;
                 Ok((id, login))
@@ -171,7 +205,12 @@ impl Puller<'_> {
         let mut logins = logins.into_iter();
         loop {
             let login = logins.next();
-            match self.context.runtime.pull_image(name, login.clone().map(auth_config), sandbox).await {
+            match self
+                .context
+                .runtime
+                .pull_image(name, login.clone().map(auth_config), sandbox)
+                .await
+            {
                 Err(_) if logins.len() > 0 => {}
                 result => return Ok((result?, login)),
             }
@@ -219,6 +258,7 @@ fn auth_config(Login { username, password, identity_token, host, .. }: Login) ->
 
 /// `None` for a login that all pods have.
 fn proof(login: &Login) -> Option<Proof> {
-    let digest = files::digest(json!([login.username, login.password, login.identity_token]).to_string());
+    let digest =
+        files::digest(json!([login.username, login.password, login.identity_token]).to_string());
     Some(Proof { owner: login.owner.clone()?, digest })
 }

@@ -50,13 +50,16 @@ struct Dispatcher {
 
 /// Runs the node's pods.
 pub async fn run(context: Arc<Context>) {
-    let mut pods =
-        Reflector::new(&context.client, format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", context.name));
+    let mut pods = Reflector::new(
+        &context.client,
+        format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", context.name),
+    );
     let (mut tasks, mirrors, (found, in_runtime)) =
         (JoinSet::new(), watch::Sender::default(), watch::channel(Vec::new()));
     tasks.spawn(relist::run(context.clone(), found));
     tasks.spawn(static_pods::keep_mirrors(context.clone(), mirrors.subscribe()));
-    let mut dispatcher = Dispatcher { context, tasks, in_runtime, manifests: Manifests::default(), mirrors };
+    let mut dispatcher =
+        Dispatcher { context, tasks, in_runtime, manifests: Manifests::default(), mirrors };
     let mut sweeps = tokio::time::interval(SWEEP_PERIOD);
     sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -74,7 +77,9 @@ impl Dispatcher {
             Change::Replaced(all) => {
                 let (mirrors, pods): (Vec<_>, _) =
                     all.into_iter().map(Pod::from_json).partition(static_pods::is_mirror);
-                self.mirrors.send_replace(mirrors.into_iter().map(|pod| (uid(&pod).to_owned(), pod)).collect());
+                self.mirrors.send_replace(
+                    mirrors.into_iter().map(|pod| (uid(&pod).to_owned(), pod)).collect(),
+                );
                 let workers = self.replace(pods, false);
                 self.context.node_state.send_modify(|state| state.are_pods_listed = true);
                 // A new pod must find the orphan of its name, to wait for it.
@@ -91,7 +96,9 @@ impl Dispatcher {
             }
             Change::Deleted(pod) => match self.context.pods.get(uid(Pod::of(&pod))) {
                 Some(handle) => self.remove(&handle),
-                None => self.mirrors.send_modify(|mirrors| drop(mirrors.remove(uid(Pod::of(&pod))))),
+                None => {
+                    self.mirrors.send_modify(|mirrors| drop(mirrors.remove(uid(Pod::of(&pod)))))
+                }
             },
         }
     }
@@ -149,14 +156,27 @@ impl Dispatcher {
             let folders = files::list(&self.context.flags.pods_dir());
             let mut holders = self.context.fence.pods();
             holders.extend(self.context.resources.ledger().holders());
-            let uids = folders.iter().map(|folder| files::name(folder)).chain(holders.iter().map(String::as_str));
+            let uids = folders
+                .iter()
+                .map(|folder| files::name(folder))
+                .chain(holders.iter().map(String::as_str));
             let is_orphan = |uid: &str| self.context.pods.get(uid).is_none();
-            let on_disk = uids.filter(|uid| is_orphan(uid)).map(|uid| typed!(Pod { metadata: { uid } }));
-            let in_runtime: Vec<_> =
-                self.in_runtime.borrow().iter().filter(|pod| is_orphan(uid(pod))).cloned().collect();
-            let orphans: BTreeMap<_, _> = on_disk.chain(in_runtime).map(|pod| (uid(&pod).to_owned(), pod)).collect();
+            let on_disk =
+                uids.filter(|uid| is_orphan(uid)).map(|uid| typed!(Pod { metadata: { uid } }));
+            let in_runtime: Vec<_> = self
+                .in_runtime
+                .borrow()
+                .iter()
+                .filter(|pod| is_orphan(uid(pod)))
+                .cloned()
+                .collect();
+            let orphans: BTreeMap<_, _> =
+                on_disk.chain(in_runtime).map(|pod| (uid(&pod).to_owned(), pod)).collect();
             for orphan in orphans.into_values() {
-                let handle = Arc::new(PodHandle { desired: watch::Sender::new(orphan), ..PodHandle::default() });
+                let handle = Arc::new(PodHandle {
+                    desired: watch::Sender::new(orphan),
+                    ..PodHandle::default()
+                });
                 self.remove(&handle);
                 workers.push(Worker::register(self.context.clone(), handle));
             }

@@ -33,12 +33,20 @@ pub async fn refresh(context: &Context, pod: &Pod, observed: &mut Observed) -> R
             None if pod.spec().host_network() == Some(true) => vec![context.address.clone()],
             None => context.runtime.sandbox_ips(&listed.id).await?,
         };
-        sandboxes.push(Sandbox { id: listed.id, attempt: listed.metadata.unwrap_or_default().attempt, ready, ips });
+        sandboxes.push(Sandbox {
+            id: listed.id,
+            attempt: listed.metadata.unwrap_or_default().attempt,
+            ready,
+            ips,
+        });
     }
     for listed in context.runtime.containers(Some(uid(pod))).await? {
         instances.push(match observed.instances.iter().find(|known| known.id == listed.id) {
             Some(known) if known.state == state(listed.state()) => known.clone(),
-            known => inspect(context, pod, listed, known.map(|known| known.health).unwrap_or_default()).await?,
+            known => {
+                inspect(context, pod, listed, known.map(|known| known.health).unwrap_or_default())
+                    .await?
+            }
         });
     }
     // By attempt, not by time: the clock may have jumped.
@@ -57,13 +65,20 @@ fn state(state: ContainerState) -> State {
     }
 }
 
-async fn inspect(context: &Context, pod: &Pod, listed: cri::Container, health: Health) -> Result<Instance> {
-    let (mut status, dirs) = (context.runtime.container_status(&listed.id).await?, context.dirs(pod));
+async fn inspect(
+    context: &Context,
+    pod: &Pod,
+    listed: cri::Container,
+    health: Health,
+) -> Result<Instance> {
+    let (mut status, dirs) =
+        (context.runtime.container_status(&listed.id).await?, context.dirs(pod));
     let cri::ContainerMetadata { name, attempt } = status.metadata.take().unwrap_or_default();
     // An agent was killed while it started this one, which is no failure of the container. CRI has no code for that.
     let interrupted = status.started_at == 0 && status.message.contains("context canceled");
     if let Some(container) = containers::named(pod, &name).filter(|_| status.started_at == 0) {
-        status.message = redaction::runtime_message(container.spec, std::mem::take(&mut status.message));
+        status.message =
+            redaction::runtime_message(container.spec, std::mem::take(&mut status.message));
     }
     let mut instance = Instance {
         id: listed.id,
@@ -99,19 +114,24 @@ async fn inspect(context: &Context, pod: &Pod, listed: cri::Container, health: H
         tracing::warn!(%error, "cannot link {}", log.display());
     }
     if instance.state == State::Exited {
-        instance.message += &String::from_utf8_lossy(&termination_message(&dirs, pod, &instance).unwrap_or_default());
+        instance.message += &String::from_utf8_lossy(
+            &termination_message(&dirs, pod, &instance).unwrap_or_default(),
+        );
     }
     Ok(instance)
 }
 
 fn termination_message(dirs: &PodDirs, pod: &Pod, ended: &Instance) -> io::Result<Vec<u8>> {
-    let (mut file, mut message) = (File::open(dirs.termination_message(&ended.name, ended.attempt))?, Vec::new());
+    let (mut file, mut message) =
+        (File::open(dirs.termination_message(&ended.name, ended.attempt))?, Vec::new());
     file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(MESSAGE_MAX_BYTES)))?;
     file.take(MESSAGE_MAX_BYTES).read_to_end(&mut message)?;
-    let from_log = containers::named(pod, &ended.name)
-        .is_some_and(|c| c.spec.termination_message_policy() == Some(TerminationMessagePolicy::FallbackToLogsOnError));
+    let from_log = containers::named(pod, &ended.name).is_some_and(|c| {
+        c.spec.termination_message_policy() == Some(TerminationMessagePolicy::FallbackToLogsOnError)
+    });
     if message.is_empty() && from_log && ended.exit_code != 0 {
-        let selection = Selection { tail_lines: Some(LOG_MESSAGE_MAX_LINES), ..Selection::default() };
+        let selection =
+            Selection { tail_lines: Some(LOG_MESSAGE_MAX_LINES), ..Selection::default() };
         let mut log = Reader::open(dirs.log(&ended.name, ended.attempt), selection)?;
         while let Some(text) = log.read()? {
             message.extend(text);

@@ -12,14 +12,16 @@ use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 use rustls::crypto::CipherSuiteCommon;
 use rustls::crypto::cipher::{
-    AeadKey, InboundOpaqueMessage, InboundPlainMessage, KeyBlockShape, MessageDecrypter, MessageEncrypter,
-    OutboundOpaqueMessage, OutboundPlainMessage, PrefixedPayload, Tls12AeadAlgorithm, UnsupportedOperationError,
-    make_tls12_aad,
+    AeadKey, InboundOpaqueMessage, InboundPlainMessage, KeyBlockShape, MessageDecrypter,
+    MessageEncrypter, OutboundOpaqueMessage, OutboundPlainMessage, PrefixedPayload,
+    Tls12AeadAlgorithm, UnsupportedOperationError, make_tls12_aad,
 };
 use rustls::crypto::ring::cipher_suite::{
     TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
 };
-use rustls::{CipherSuite, ConnectionTrafficSecrets, Error, SupportedCipherSuite, Tls12CipherSuite};
+use rustls::{
+    CipherSuite, ConnectionTrafficSecrets, Error, SupportedCipherSuite, Tls12CipherSuite,
+};
 
 /// The sizes of an AES block and of an HMAC with SHA-1.
 const BLOCK_BYTES: usize = 16;
@@ -27,7 +29,8 @@ const MAC_BYTES: usize = 20;
 
 /// Each has the handshake of a suite with GCM, and differs in its records alone.
 static CBC_SUITES: LazyLock<Vec<Tls12CipherSuite>> = LazyLock::new(|| {
-    let (ecdsa, rsa) = (TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256);
+    let (ecdsa, rsa) =
+        (TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256);
     let suites: [(_, _, &'static Cbc); 4] = [
         (CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA, ecdsa, &Cbc { key_bytes: 16 }),
         (CipherSuite::TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA, rsa, &Cbc { key_bytes: 16 }),
@@ -36,7 +39,11 @@ static CBC_SUITES: LazyLock<Vec<Tls12CipherSuite>> = LazyLock::new(|| {
     ];
     let derive = |(suite, base, cbc): (_, _, &'static Cbc)| {
         let SupportedCipherSuite::Tls12(base) = base else { return None };
-        Some(Tls12CipherSuite { common: CipherSuiteCommon { suite, ..base.common }, aead_alg: cbc, ..*base })
+        Some(Tls12CipherSuite {
+            common: CipherSuiteCommon { suite, ..base.common },
+            aead_alg: cbc,
+            ..*base
+        })
     };
     suites.into_iter().filter_map(derive).collect()
 });
@@ -63,7 +70,11 @@ impl Tls12AeadAlgorithm for Cbc {
     }
 
     fn key_block_shape(&self) -> KeyBlockShape {
-        KeyBlockShape { enc_key_len: MAC_BYTES, fixed_iv_len: self.key_bytes, explicit_nonce_len: 0 }
+        KeyBlockShape {
+            enc_key_len: MAC_BYTES,
+            fixed_iv_len: self.key_bytes,
+            explicit_nonce_len: 0,
+        }
     }
 
     fn extract_keys(
@@ -108,11 +119,17 @@ fn xor(block: &mut Block, other: &[u8]) {
 }
 
 impl MessageEncrypter for Records {
-    fn encrypt(&mut self, message: OutboundPlainMessage<'_>, sequence: u64) -> Result<OutboundOpaqueMessage, Error> {
+    fn encrypt(
+        &mut self,
+        message: OutboundPlainMessage<'_>,
+        sequence: u64,
+    ) -> Result<OutboundOpaqueMessage, Error> {
         let (text, mut record) = (message.payload.to_vec(), vec![0; BLOCK_BYTES]);
         SystemRandom::new().fill(&mut record).map_err(|_| Error::FailedToGetRandomBytes)?;
         let header = make_tls12_aad(sequence, message.typ, message.version, text.len());
-        record.extend([&text, hmac::sign(&self.mac, &[&header[..], &text].concat()).as_ref()].concat());
+        record.extend(
+            [&text, hmac::sign(&self.mac, &[&header[..], &text].concat()).as_ref()].concat(),
+        );
         let length = self.encrypted_payload_len(text.len());
         record.resize(length, (length - record.len() - 1) as u8);
         for at in (BLOCK_BYTES..length).step_by(BLOCK_BYTES) {
@@ -123,7 +140,11 @@ impl MessageEncrypter for Records {
                 Aes::Long(aes) => aes.encrypt_block(block),
             }
         }
-        Ok(OutboundOpaqueMessage::new(message.typ, message.version, PrefixedPayload::from(&record[..])))
+        Ok(OutboundOpaqueMessage::new(
+            message.typ,
+            message.version,
+            PrefixedPayload::from(&record[..]),
+        ))
     }
 
     fn encrypted_payload_len(&self, text_bytes: usize) -> usize {
@@ -154,7 +175,8 @@ impl MessageDecrypter for Records {
         let text_bytes = length.checked_sub(overhead).ok_or(Error::DecryptError)?;
         let (text, rest) = message.payload[BLOCK_BYTES..].split_at(text_bytes);
         let header = make_tls12_aad(sequence, message.typ, message.version, text_bytes);
-        hmac::verify(&self.mac, &[&header[..], text].concat(), &rest[..MAC_BYTES]).map_err(|_| Error::DecryptError)?;
+        hmac::verify(&self.mac, &[&header[..], text].concat(), &rest[..MAC_BYTES])
+            .map_err(|_| Error::DecryptError)?;
         message.payload.copy_within(BLOCK_BYTES.., 0);
         message.payload.truncate(text_bytes);
         Ok(message.into_plain_message())

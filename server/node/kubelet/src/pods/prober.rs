@@ -36,7 +36,8 @@ impl Probers {
         observed: &mut Observed,
         status: &PodStatus,
     ) {
-        let (pod, ip, mut known) = (handle.pod(), observed.ip().to_owned(), std::mem::take(&mut self.0));
+        let (pod, ip, mut known) =
+            (handle.pod(), observed.ip().to_owned(), std::mem::take(&mut self.0));
         let past_hook = |instance: &&mut Instance| {
             instance.state == State::Running && observed.starting.as_ref() != Some(&instance.name)
         };
@@ -88,34 +89,58 @@ impl Prober {
     async fn run(&self) {
         let (pod, kind) = (self.handle.pod(), self.kind);
         let Some(container) = containers::named(&pod, &self.instance.name) else { return };
-        let subject = Subject { runtime: &self.context.runtime, container, id: &self.instance.id, ip: &self.ip };
+        let subject = Subject {
+            runtime: &self.context.runtime,
+            container,
+            id: &self.instance.id,
+            ip: &self.ip,
+        };
         let (probe, mut streak) = (container.spec.get(kind.field()), Streak::default());
         let period = seconds(probe.period_seconds().unwrap_or(0).max(1));
-        let mut pause = if kind == Kind::Readiness && !self.health.borrow().ready { FIRST_RETRY } else { period };
+        let mut pause = if kind == Kind::Readiness && !self.health.borrow().ready {
+            FIRST_RETRY
+        } else {
+            period
+        };
         // A probe that can kill gives the container one period at least.
         let delay = Some(seconds(probe.initial_delay_seconds().unwrap_or(0)))
             .filter(|delay| !delay.is_zero() || kind != Kind::Liveness);
-        sleep(delay.unwrap_or(period).saturating_sub(seconds((now_us() - self.instance.started_us) / 1_000_000))).await;
+        sleep(
+            delay
+                .unwrap_or(period)
+                .saturating_sub(seconds((now_us() - self.instance.started_us) / 1_000_000)),
+        )
+        .await;
         while self.health.subscribe().wait_for(|health| health.needs(kind)).await.is_ok() {
             let begun = Instant::now();
             let (success, event) = match Box::pin(subject.probe(probe)).await {
                 Outcome::Success => (Some(true), None),
-                Outcome::Warning(text) => (Some(true), Some(("ProbeWarning", format!("warning: {text}")))),
-                Outcome::Failure(why) => (Some(false), Some(("Unhealthy", format!("failed: {why}")))),
-                Outcome::Unknown(why) => {
-                    (None, Some(("Unhealthy", format!("errored and resulted in unknown state: {why}"))))
+                Outcome::Warning(text) => {
+                    (Some(true), Some(("ProbeWarning", format!("warning: {text}"))))
                 }
+                Outcome::Failure(why) => {
+                    (Some(false), Some(("Unhealthy", format!("failed: {why}"))))
+                }
+                Outcome::Unknown(why) => (
+                    None,
+                    Some(("Unhealthy", format!("errored and resulted in unknown state: {why}"))),
+                ),
             };
             self.handle.count_probe(container.name, kind, success, begun.elapsed());
             if let Some((reason, text)) = event {
-                self.context.events.of(&pod, container).warning(reason, &format!("{kind:?} probe {text}"));
+                self.context
+                    .events
+                    .of(&pod, container)
+                    .warning(reason, &format!("{kind:?} probe {text}"));
             }
             if let Some(success) = success {
                 if success {
                     pause = period;
                 }
                 let verdict = streak.record(probe, success);
-                if verdict.is_some_and(|success| self.health.send_if_modified(|health| health.record(kind, success))) {
+                if verdict.is_some_and(|success| {
+                    self.health.send_if_modified(|health| health.record(kind, success))
+                }) {
                     self.handle.wake.notify_one();
                 }
             }

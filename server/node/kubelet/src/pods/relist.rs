@@ -56,13 +56,16 @@ async fn relist(context: &Context, found: &watch::Sender<Vec<Pod>>, pause_max: D
     let (mut known, mut pause) = (States::new(), PAUSE_MIN);
     loop {
         let begun = Instant::now();
-        let listed = list(&context.runtime).await.inspect(|_| RELISTED_US.store(now_us(), Ordering::Relaxed));
+        let listed = list(&context.runtime)
+            .await
+            .inspect(|_| RELISTED_US.store(now_us(), Ordering::Relaxed));
         RELISTS.observe([], begun.elapsed());
         pause = (pause * 2).min(if listed.is_ok() { pause_max } else { POLL_PERIOD });
         if let Ok((states, pods)) = listed
             && states != known
         {
-            let changed = states.symmetric_difference(&known).filter_map(|(uid, ..)| context.pods.get(uid));
+            let changed =
+                states.symmetric_difference(&known).filter_map(|(uid, ..)| context.pods.get(uid));
             changed.for_each(|handle| handle.wake.notify_one());
             let metadata = |pod: &SandboxMetadata| typed!(Pod { metadata: { namespace: pod.namespace, name: pod.name, uid: pod.uid } });
             found.send_replace(pods.values().map(metadata).collect());
@@ -81,7 +84,9 @@ async fn list(runtime: &Runtime) -> Result<(States, HashMap<String, SandboxMetad
     let (mut states, mut pods) = (States::new(), HashMap::new());
     for sandbox in runtime.sandboxes(None).await? {
         // A sandbox without the label is not Kubernetes'.
-        let Some(pod) = sandbox.metadata.filter(|pod| sandbox.labels.get(crate::cri::POD_UID_LABEL) == Some(&pod.uid))
+        let Some(pod) = sandbox
+            .metadata
+            .filter(|pod| sandbox.labels.get(crate::cri::POD_UID_LABEL) == Some(&pod.uid))
         else {
             continue;
         };
@@ -89,7 +94,10 @@ async fn list(runtime: &Runtime) -> Result<(States, HashMap<String, SandboxMetad
         pods.insert(sandbox.id, pod);
     }
     for container in runtime.containers(None).await? {
-        states.extend(pods.get(&container.sandbox_id).map(|pod| (pod.uid.clone(), container.id, container.state)));
+        states.extend(
+            pods.get(&container.sandbox_id)
+                .map(|pod| (pod.uid.clone(), container.id, container.state)),
+        );
     }
     Ok((states, pods))
 }

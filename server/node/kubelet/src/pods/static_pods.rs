@@ -33,12 +33,16 @@ impl Manifests {
     pub fn read(&mut self, context: &Context) -> Vec<Pod> {
         let paths = context.flags.pod_manifest_path.as_deref().map(files::list).unwrap_or_default();
         self.0.retain(|path, _| paths.contains(path));
-        for path in paths.iter().filter(|path| path.is_file() && !files::name(path).starts_with('.')) {
+        for path in
+            paths.iter().filter(|path| path.is_file() && !files::name(path).starts_with('.'))
+        {
             let Ok(content) = std::fs::read(path) else { continue };
             let digest = files::digest([context.name.as_bytes(), &content].concat());
             let (known, pod) = self.0.entry(path.clone()).or_default();
             if *known != digest {
-                let read = contain(Part::Pod, || manifest::static_pod(&content, &context.name, &digest[..32]));
+                let read = contain(Part::Pod, || {
+                    manifest::static_pod(&content, &context.name, &digest[..32])
+                });
                 match read.unwrap_or_else(|panic| Err(panic.to_string())) {
                     Ok(valid) => *pod = Some(valid),
                     Err(error) => tracing::warn!("{} is ignored: {error}", path.display()),
@@ -65,10 +69,16 @@ pub async fn keep_mirrors(context: Arc<Context>, mut mirrors: watch::Receiver<Mi
         }
         tokio::time::sleep(PERIOD).await;
         let mut unclaimed = mirrors.borrow().clone();
-        for handle in context.pods.all().iter().filter(|handle| is_static(&handle.pod()) && !handle.is_removed()) {
+        for handle in context
+            .pods
+            .all()
+            .iter()
+            .filter(|handle| is_static(&handle.pod()) && !handle.is_removed())
+        {
             let pod = handle.pod();
             let shows = |metadata: &ObjectMeta| {
-                metadata.annotations().at(MIRROR) == uid(&pod) && !metadata.deletion_timestamp().is_present()
+                metadata.annotations().at(MIRROR) == uid(&pod)
+                    && !metadata.deletion_timestamp().is_present()
             };
             let mirror = unclaimed.values().find(|mirror| shows(mirror.metadata())).cloned();
             if mirror.as_ref().and_then(|mirror| unclaimed.remove(uid(mirror))).is_none()

@@ -28,7 +28,8 @@ pub async fn run(client: &Client, handle: &PodHandle) -> Infallible {
     let (mut reports, mut versions, mut writer) =
         (handle.report.subscribe(), handle.stored.subscribe(), Writer::default());
     loop {
-        let (report, stored) = (reports.borrow_and_update().clone(), versions.borrow_and_update().clone());
+        let (report, stored) =
+            (reports.borrow_and_update().clone(), versions.borrow_and_update().clone());
         let outcome = Box::pin(writer.write(client, stored, &report)).await;
         // After a conflict the watch brings the newer version.
         if let Err(error) = &outcome
@@ -46,7 +47,12 @@ pub async fn run(client: &Client, handle: &PodHandle) -> Infallible {
 
 impl Writer {
     /// Writes the status if either side has changed, and completes the deletion of a released pod.
-    async fn write(&mut self, client: &Client, stored: Option<Pod>, report: &Report) -> Result<(), Error> {
+    async fn write(
+        &mut self,
+        client: &Client,
+        stored: Option<Pod>,
+        report: &Report,
+    ) -> Result<(), Error> {
         let (Some(mut pod), Some(status)) = (stored, &report.status) else { return Ok(()) };
         let version = |pod: &Pod| pod.metadata().resource_version().parse::<u64>().ok();
         if uid(&pod) == uid(&self.answer) && version(&pod) < version(&self.answer) {
@@ -54,10 +60,15 @@ impl Writer {
         }
         if *status != self.written || pod.status() != self.answer.status() {
             pod.set_status(report::merge(pod.status(), status));
-            self.answer = Pod::from_json(client.update(&format!("{}/status", pod_path(&pod)), pod.json()).await?);
+            self.answer = Pod::from_json(
+                client.update(&format!("{}/status", pod_path(&pod)), pod.json()).await?,
+            );
             self.written = status.clone();
         }
-        if report.observed.released && !self.deleted && pod.metadata().deletion_timestamp().is_present() {
+        if report.observed.released
+            && !self.deleted
+            && pod.metadata().deletion_timestamp().is_present()
+        {
             delete_pod(client, &pod).await?;
             self.deleted = true;
         }

@@ -12,7 +12,9 @@ use api_types::core::{Pod, PodPhase, PodStatus};
 use api_types::meta::ObjectMeta;
 use panic_boundary::{Backoff, EVENT_REASON, Part, contain, contain_future, restarting};
 use server_pod_planner::spec::limits::{Amounts, Limits};
-use server_pod_planner::sync::{self, Action, Failure, Fencing, Kill, Observed, State, Target, report, resize};
+use server_pod_planner::sync::{
+    self, Action, Failure, Fencing, Kill, Observed, State, Target, report, resize,
+};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument, Span};
@@ -106,28 +108,33 @@ impl Worker {
     async fn reconcile(&mut self) {
         let mut desired = self.handle.desired.subscribe();
         if let Err(panic) = contain_future(Part::Pod, Box::pin(self.admit())).await {
-            self.handle.end(Kill::new("UnexpectedAdmissionError", format!("Pod was rejected: {panic}")));
+            self.handle
+                .end(Kill::new("UnexpectedAdmissionError", format!("Pod was rejected: {panic}")));
         }
         let (mut backoff, mut is_stripped) = (Backoff::default(), false);
         loop {
             let pod = desired.borrow_and_update().clone();
-            let outcome =
-                match contain_future(Part::Pod, Box::pin(self.round(if is_stripped { stripped(&pod) } else { pod })))
-                    .await
-                {
-                    Ok(Ok(ControlFlow::Break(()))) => return,
-                    Ok(Ok(ControlFlow::Continue(again_at_us))) => Ok(again_at_us),
-                    Ok(Err(error)) => Err(error),
-                    Err(panic) => {
-                        let message = format!("The node has set the pod aside and will retry: {panic}");
-                        self.context.events.warning(&self.handle.pod(), EVENT_REASON, &message);
-                        let is_deleted = |pod: &Pod| !is_stripped && pod.metadata().deletion_timestamp().is_present();
-                        if timeout(backoff.next_pause(), desired.wait_for(is_deleted)).await.is_ok() {
-                            (self.pod, is_stripped) = (stripped(&self.handle.pod()), true);
-                        }
-                        continue;
+            let outcome = match contain_future(
+                Part::Pod,
+                Box::pin(self.round(if is_stripped { stripped(&pod) } else { pod })),
+            )
+            .await
+            {
+                Ok(Ok(ControlFlow::Break(()))) => return,
+                Ok(Ok(ControlFlow::Continue(again_at_us))) => Ok(again_at_us),
+                Ok(Err(error)) => Err(error),
+                Err(panic) => {
+                    let message = format!("The node has set the pod aside and will retry: {panic}");
+                    self.context.events.warning(&self.handle.pod(), EVENT_REASON, &message);
+                    let is_deleted = |pod: &Pod| {
+                        !is_stripped && pod.metadata().deletion_timestamp().is_present()
+                    };
+                    if timeout(backoff.next_pause(), desired.wait_for(is_deleted)).await.is_ok() {
+                        (self.pod, is_stripped) = (stripped(&self.handle.pod()), true);
                     }
-                };
+                    continue;
+                }
+            };
             let again_at_us = outcome.unwrap_or_else(|error| {
                 tracing::warn!(error = format!("{error:#}"), "cannot sync the pod");
                 Some(now_us() + RETRY_US)
@@ -155,12 +162,18 @@ impl Worker {
 
     /// Moves running containers to their CPUs: the shared ones change with each pod that has exclusive ones.
     async fn apply_cpusets(&mut self) -> Result<()> {
-        let running: Vec<_> = self.observed.instances.iter().filter(|it| it.state == State::Running).collect();
+        let running: Vec<_> =
+            self.observed.instances.iter().filter(|it| it.state == State::Running).collect();
         self.cpusets.retain(|id, _| running.iter().any(|instance| instance.id == *id));
         for instance in running {
-            let Some((cpus, _)) = self.context.resources.ledger().cpuset(uid(&self.pod), &instance.name) else { break };
+            let Some((cpus, _)) =
+                self.context.resources.ledger().cpuset(uid(&self.pod), &instance.name)
+            else {
+                break;
+            };
             if self.cpusets.get(&instance.id) != Some(&cpus) {
-                let resources = cri::Resources { cpuset_cpus: cpus.clone(), ..cri::Resources::default() };
+                let resources =
+                    cri::Resources { cpuset_cpus: cpus.clone(), ..cri::Resources::default() };
                 self.context.runtime.resize_container(&instance.id, resources).await?;
                 self.cpusets.insert(instance.id.clone(), cpus);
             }
@@ -186,12 +199,16 @@ impl Worker {
             }
         }
         if context.node_state.borrow().shutting_down {
-            return self.handle.end(Kill::new("NodeShutdown", "Pod was rejected: the node is shutting down."));
+            return self
+                .handle
+                .end(Kill::new("NodeShutdown", "Pod was rejected: the node is shutting down."));
         }
         if let Err(rejection) = admission::admit(context, &self.pod).await {
             // Users name extended resources, which must not make series without end.
-            let is_extended = rejection.reason.contains('/') || rejection.reason.starts_with("OutOfhugepages");
-            REJECTIONS.add([if is_extended { "OutOfExtendedResources" } else { &rejection.reason }], 1);
+            let is_extended =
+                rejection.reason.contains('/') || rejection.reason.starts_with("OutOfhugepages");
+            REJECTIONS
+                .add([if is_extended { "OutOfExtendedResources" } else { &rejection.reason }], 1);
             self.handle.end(rejection);
         }
     }
@@ -208,7 +225,12 @@ impl Worker {
         let deadline_us = self.notice_end(now_us);
         self.probers.update(&self.context, &self.handle, &mut self.observed, &self.status);
         if let Err(error) = self.apply_limits() {
-            self.observed.fail(Target::Pod, "FailedCreatePodContainer", format!("{error:#}"), now_us);
+            self.observed.fail(
+                Target::Pod,
+                "FailedCreatePodContainer",
+                format!("{error:#}"),
+                now_us,
+            );
         }
         let plan = sync::step(&self.pod, &self.observed, now_us);
         plan.actions.into_iter().for_each(|action| self.begin(action));
@@ -222,7 +244,12 @@ impl Worker {
             self.is_resizing = false;
         }
         let shown = |failure: &Failure| failure.at_us + report::PULL_ERROR_SHOWN_US;
-        let times = [plan.again_at_us, expiry_us, deadline_us, self.resize_pending.as_ref().map(|_| now_us + RETRY_US)];
+        let times = [
+            plan.again_at_us,
+            expiry_us,
+            deadline_us,
+            self.resize_pending.as_ref().map(|_| now_us + RETRY_US),
+        ];
         Ok(times
             .into_iter()
             .flatten()
@@ -243,7 +270,11 @@ impl Worker {
                 self.resize_pending = Some((state, why));
                 pod = resize::undone(&pod, &self.pod);
             } else {
-                context.events.normal(&pod, "ResizeStarted", &resize::event_message("started", &pod, ""));
+                context.events.normal(
+                    &pod,
+                    "ResizeStarted",
+                    &resize::event_message("started", &pod, ""),
+                );
                 self.is_resizing = true;
             }
         } else if was_pending.is_some() {
@@ -259,7 +290,9 @@ impl Worker {
 
     /// Ends a fenced pod whose lease has expired. Returns when it will, unless it is renewed.
     fn check_lease(&self, now_us: i64) -> Option<i64> {
-        if self.observed.fencing != Some(Fencing::Promised) || self.observed.ending_since_us.is_some() {
+        if self.observed.fencing != Some(Fencing::Promised)
+            || self.observed.ending_since_us.is_some()
+        {
             return None;
         }
         let left_us = self.context.fence.left_us(uid(&self.pod));
@@ -271,12 +304,17 @@ impl Worker {
 
     /// Records that the pod begins to end. Returns its `activeDeadlineSeconds` as a time.
     fn notice_end(&mut self, now_us: i64) -> Option<i64> {
-        let deadline_us =
-            self.status.start_time().us().and_then(|start_us| sync::active_deadline_us(&self.pod, start_us));
+        let deadline_us = self
+            .status
+            .start_time()
+            .us()
+            .and_then(|start_us| sync::active_deadline_us(&self.pod, start_us));
         if deadline_us.is_some_and(|at_us| at_us <= now_us) {
             self.handle.end(Kill::deadline_exceeded());
         }
-        if let Some(kill) = self.handle.kill.get().filter(|_| !sync::is_ending(&self.pod, &self.observed)) {
+        if let Some(kill) =
+            self.handle.kill.get().filter(|_| !sync::is_ending(&self.pod, &self.observed))
+        {
             self.context.events.warning(&self.pod, &kill.reason, &kill.message);
             self.observed.kill = Some(kill.clone());
         }
@@ -309,7 +347,9 @@ impl Worker {
     fn begin(&mut self, action: Action) {
         match &action {
             Action::Start { name, .. } => self.observed.starting = Some(name.clone()),
-            Action::Stop { id, replace: true, .. } => drop(self.observed.replaced.insert(id.clone())),
+            Action::Stop { id, replace: true, .. } => {
+                drop(self.observed.replaced.insert(id.clone()))
+            }
             // Ends the updates of volumes that are about to go.
             Action::Release => self.volumes = Arc::default(),
             _ => {}
@@ -322,18 +362,25 @@ impl Worker {
             observed: self.observed.clone(),
             volumes: self.volumes.clone(),
         };
-        let creates = matches!(action, Action::Mount | Action::RunSandbox { .. } | Action::Start { .. });
+        let creates =
+            matches!(action, Action::Mount | Action::RunSandbox { .. } | Action::Start { .. });
         let task = async move {
             let begun = Instant::now();
-            let (target, outcome) =
-                (action.target(), contain_future(Part::Pod, Box::pin(executor.execute(action))).await);
+            let (target, outcome) = (
+                action.target(),
+                contain_future(Part::Pod, Box::pin(executor.execute(action))).await,
+            );
             if creates {
                 POD_WORK.observe(["create"], begun.elapsed());
             }
             (
                 target,
                 outcome.unwrap_or_else(|panic| {
-                    Err(Failed { reason: EVENT_REASON, message: panic.to_string(), warning: Warning::Message })
+                    Err(Failed {
+                        reason: EVENT_REASON,
+                        message: panic.to_string(),
+                        warning: Warning::Message,
+                    })
                 }),
             )
         };
@@ -347,16 +394,22 @@ impl Worker {
         }
         match outcome {
             Ok(Done::Plain) => {}
-            Ok(Done::Mounted(volumes)) => (self.volumes, self.observed.mounted) = (Arc::new(volumes), true),
+            Ok(Done::Mounted(volumes)) => {
+                (self.volumes, self.observed.mounted) = (Arc::new(volumes), true)
+            }
             Ok(Done::Resized(id, resources, inherited)) => {
-                if let Some(instance) = self.observed.instances.iter_mut().find(|instance| instance.id == id) {
+                if let Some(instance) =
+                    self.observed.instances.iter_mut().find(|instance| instance.id == id)
+                {
                     (instance.resources, instance.inherited_limits) = (resources, Some(inherited));
                 }
             }
             Ok(Done::Released) => self.observed.released = true,
             Ok(Done::PreStopped(id)) => drop(self.observed.pre_stopped.insert(id)),
             Ok(Done::Stopped(id)) => {
-                if let Some(Failure { reason, message, .. }) = self.observed.confirm_stop(id, now_us()) {
+                if let Some(Failure { reason, message, .. }) =
+                    self.observed.confirm_stop(id, now_us())
+                {
                     self.context.events.warning(&self.pod, reason, message);
                 }
                 return;
@@ -383,8 +436,9 @@ impl Worker {
         for (container, end) in report::newly_ended(&self.pod, &self.status, &status) {
             counters::container_end(container.role, end);
         }
-        if let Some(since) =
-            self.pending_since.take_if(|_| matches!(status.phase(), Some(PodPhase::Running | PodPhase::Succeeded)))
+        if let Some(since) = self
+            .pending_since
+            .take_if(|_| matches!(status.phase(), Some(PodPhase::Running | PodPhase::Succeeded)))
         {
             POD_STARTS.observe([], since.elapsed());
         }
@@ -407,8 +461,9 @@ impl Worker {
         }
         // Of an orphan only the UID may be known.
         let suffix = format!("_{}", uid(&self.pod));
-        for folder in
-            files::list(&self.context.flags.pod_logs_dir).iter().filter(|folder| files::name(folder).ends_with(&suffix))
+        for folder in files::list(&self.context.flags.pod_logs_dir)
+            .iter()
+            .filter(|folder| files::name(folder).ends_with(&suffix))
         {
             logs::remove_folder(&self.context.flags, folder)?;
         }

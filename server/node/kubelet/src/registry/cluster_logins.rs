@@ -50,12 +50,18 @@ pub(super) fn hosts_toml(flags: &Flags, registry: &str) -> String {
     }
     let without_colon = registry.rsplit_once(':').map(|(name, port)| format!("{name}_{port}_"));
     let names = without_colon.as_deref().into_iter().chain([registry, "_default"]);
-    let directory = names.map(|name| flags.root_dir.join("certs.d").join(name)).find(|directory| directory.exists());
-    directory.and_then(|directory| fs::read_to_string(directory.join("hosts.toml")).ok()).unwrap_or_default()
+    let directory = names
+        .map(|name| flags.root_dir.join("certs.d").join(name))
+        .find(|directory| directory.exists());
+    directory
+        .and_then(|directory| fs::read_to_string(directory.join("hosts.toml")).ok())
+        .unwrap_or_default()
 }
 
 /// The hosts of the tables `[host."URL"]`, in the order of the file, which a TOML parser would lose.
 fn mirrors(hosts_toml: &str) -> impl Iterator<Item = &str> {
-    let urls = hosts_toml.lines().filter_map(|line| line.trim().strip_prefix("[host.\"")?.strip_suffix("\"]"));
+    let urls = hosts_toml
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("[host.\"")?.strip_suffix("\"]"));
     urls.filter_map(|url| url.split_once("://").map_or(url, |(_, rest)| rest).split('/').next())
 }

@@ -17,17 +17,24 @@ pub use rewrite::{Rewrite, rename, rewritten, with_repository};
 
 /// The node's own logins: the first `config.json` in the kubelet's places, or else the first `.dockercfg`.
 pub fn node_keyring(root_dir: &Path) -> Keyring {
-    let (home, mut keyring) = (PathBuf::from(std::env::var_os("HOME").unwrap_or("/".into())), Keyring::default());
+    let (home, mut keyring) =
+        (PathBuf::from(std::env::var_os("HOME").unwrap_or("/".into())), Keyring::default());
     let first = |files: [PathBuf; 3]| {
         files.iter().find_map(|file| {
             let parsed = api_json::from_slice::<Value>(&std::fs::read(file).ok()?);
-            parsed.inspect_err(|_| tracing::warn!("{} is ignored: it is not JSON", file.display())).ok()
+            parsed
+                .inspect_err(|_| tracing::warn!("{} is ignored: it is not JSON", file.display()))
+                .ok()
         })
     };
     let places = [root_dir, &home, Path::new("/")];
-    match first([root_dir.into(), home.join(".docker"), "/.docker".into()].map(|folder| folder.join("config.json"))) {
+    match first(
+        [root_dir.into(), home.join(".docker"), "/.docker".into()]
+            .map(|folder| folder.join("config.json")),
+    ) {
         Some(config) => keyring.add_config(&config, None),
-        None => keyring.add(&first(places.map(|folder| folder.join(".dockercfg"))).unwrap_or_default(), None),
+        None => keyring
+            .add(&first(places.map(|folder| folder.join(".dockercfg"))).unwrap_or_default(), None),
     }
     keyring
 }

@@ -38,27 +38,47 @@ struct Provider {
 impl Providers {
     pub fn load(flags: &Flags) -> Result<Self> {
         match (&flags.image_credential_provider_config, &flags.image_credential_provider_bin_dir) {
-            (Some(config), Some(bin_dir)) => Self::read(config, bin_dir).context("--image-credential-provider-config"),
+            (Some(config), Some(bin_dir)) => {
+                Self::read(config, bin_dir).context("--image-credential-provider-config")
+            }
             _ => Ok(Self(Vec::new())),
         }
     }
 
     fn read(path: &Path, bin_dir: &Path) -> Result<Self> {
-        let is_config = |file: &PathBuf| file.extension().is_some_and(|it| it == "json" || it == "yaml" || it == "yml");
-        let all =
-            if path.is_dir() { files::list(path).into_iter().filter(is_config).collect() } else { vec![path.into()] };
+        let is_config = |file: &PathBuf| {
+            file.extension().is_some_and(|it| it == "json" || it == "yaml" || it == "yml")
+        };
+        let all = if path.is_dir() {
+            files::list(path).into_iter().filter(is_config).collect()
+        } else {
+            vec![path.into()]
+        };
         let mut providers = Vec::new();
         for file in all {
             let content = std::fs::read(&file).with_context(|| files::shown(&file))?;
-            let config =
-                api_schema::parse::yaml(&content).map_err(|error| anyhow!("{}: {error}", file.display()))?.value;
-            ensure!(config["kind"] == "CredentialProviderConfig", "{} is no CredentialProviderConfig", file.display());
+            let config = api_schema::parse::yaml(&content)
+                .map_err(|error| anyhow!("{}: {error}", file.display()))?
+                .value;
+            ensure!(
+                config["kind"] == "CredentialProviderConfig",
+                "{} is no CredentialProviderConfig",
+                file.display()
+            );
             for config in items(&config, "providers") {
                 let program = bin_dir.join(text(config, "name"));
                 ensure!(program.is_file(), "the provider {} does not exist", program.display());
-                ensure!(!items(config, "matchImages").is_empty(), "the provider {} has no matchImages", config["name"]);
+                ensure!(
+                    !items(config, "matchImages").is_empty(),
+                    "the provider {} has no matchImages",
+                    config["name"]
+                );
                 duration(&config["defaultCacheDuration"]).context("defaultCacheDuration")?;
-                providers.push(Provider { program, config: config.clone(), cache: Mutex::default() });
+                providers.push(Provider {
+                    program,
+                    config: config.clone(),
+                    cache: Mutex::default(),
+                });
             }
         }
         Ok(Self(providers))
@@ -68,11 +88,18 @@ impl Providers {
     pub async fn logins(&self, client: &Client, pod: &Pod, repository: &str) -> Vec<Login> {
         let mut logins = Vec::new();
         for provider in &self.0 {
-            if texts(&provider.config, "matchImages").iter().any(|pattern| registry::matches(pattern, repository)) {
+            if texts(&provider.config, "matchImages")
+                .iter()
+                .any(|pattern| registry::matches(pattern, repository))
+            {
                 match Box::pin(provider.provide(client, pod, repository)).await {
                     Ok(keyring) => logins.extend(keyring.lookup(repository)),
                     Err(error) => {
-                        tracing::warn!(repository, "{} gives no login: {error:#}", provider.program.display())
+                        tracing::warn!(
+                            repository,
+                            "{} gives no login: {error:#}",
+                            provider.program.display()
+                        )
                     }
                 }
             }
@@ -83,8 +110,7 @@ impl Providers {
 
 impl Provider {
     async fn provide(&self, client: &Client, pod: &Pod, repository: &str) -> Result<Keyring> {
-        let mut request =
-            json!({"apiVersion": self.config["apiVersion"], "kind": "CredentialProviderRequest", "image": repository});
+        let mut request = json!({"apiVersion": self.config["apiVersion"], "kind": "CredentialProviderRequest", "image": repository});
         let attributes = &self.config["tokenAttributes"];
         if attributes.is_null() || pod.spec().service_account_name().is_empty() {
             ensure!(!is_true(attributes, "requireServiceAccount"), "the pod has no ServiceAccount");
@@ -93,9 +119,10 @@ impl Provider {
         // These logins are the account's own, so they are not cached for others.
         let (account, mut keyring) =
             (ServiceAccount::from_json(client.get(&account_path(pod)).await?), Keyring::default());
-        for (list, required) in
-            [("requiredServiceAccountAnnotationKeys", true), ("optionalServiceAccountAnnotationKeys", false)]
-        {
+        for (list, required) in [
+            ("requiredServiceAccountAnnotationKeys", true),
+            ("optionalServiceAccountAnnotationKeys", false),
+        ] {
             for key in texts(attributes, list) {
                 match account.metadata().annotations().get(key) {
                     Some(value) => request["serviceAccountAnnotations"][key] = value.into(),
@@ -104,7 +131,9 @@ impl Provider {
                 }
             }
         }
-        let token = request_token(client, pod, text(attributes, "serviceAccountTokenAudience"), None).await?;
+        let token =
+            request_token(client, pod, text(attributes, "serviceAccountTokenAudience"), None)
+                .await?;
         request["serviceAccountToken"] = token.status().token().into();
         keyring.add(&self.run(&request).await?["auth"], Some(account.metadata().uid()));
         Ok(keyring)
@@ -126,29 +155,42 @@ impl Provider {
             "Global" => "",
             other => bail!("{other:?} is no cacheKeyType"),
         };
-        let lifetime =
-            duration(&answer["cacheDuration"]).or_else(|_| duration(&self.config["defaultCacheDuration"]))?;
-        self.cache
-            .lock()
-            .extend(Instant::now().checked_add(lifetime).map(|expiry| (key.to_owned(), (expiry, keyring.clone()))));
+        let lifetime = duration(&answer["cacheDuration"])
+            .or_else(|_| duration(&self.config["defaultCacheDuration"]))?;
+        self.cache.lock().extend(
+            Instant::now()
+                .checked_add(lifetime)
+                .map(|expiry| (key.to_owned(), (expiry, keyring.clone()))),
+        );
         Ok(keyring)
     }
 
     async fn run(&self, request: &Value) -> Result<Value> {
         let mut command = Command::new(&self.program);
         command.args(texts(&self.config, "args")).kill_on_drop(true);
-        command.envs(items(&self.config, "env").iter().map(|it| (text(it, "name"), text(it, "value"))));
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        command.envs(
+            items(&self.config, "env").iter().map(|it| (text(it, "name"), text(it, "value"))),
+        );
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         let mut stdin = child.stdin.take().context("it has no input")?;
         // A provider need not read its request.
         let ask = async move { stdin.write_all(format!("{request}\n").as_bytes()).await };
-        let (_, output) = timeout(RUN_LIMIT, futures::future::join(ask, child.wait_with_output())).await?;
+        let (_, output) =
+            timeout(RUN_LIMIT, futures::future::join(ask, child.wait_with_output())).await?;
         let output = output?;
-        ensure!(output.status.success(), "{}: {:.500}", output.status, String::from_utf8_lossy(&output.stderr).trim());
-        // The parser's error could quote a password.
-        let answer: Value = api_json::from_slice(&output.stdout).ok().context("its answer is not JSON")?;
         ensure!(
-            answer["kind"] == "CredentialProviderResponse" && answer["apiVersion"] == request["apiVersion"],
+            output.status.success(),
+            "{}: {:.500}",
+            output.status,
+            String::from_utf8_lossy(&output.stderr).trim()
+        );
+        // The parser's error could quote a password.
+        let answer: Value =
+            api_json::from_slice(&output.stdout).ok().context("its answer is not JSON")?;
+        ensure!(
+            answer["kind"] == "CredentialProviderResponse"
+                && answer["apiVersion"] == request["apiVersion"],
             "its answer is no CredentialProviderResponse of {}",
             request["apiVersion"]
         );
@@ -164,5 +206,6 @@ fn texts<'a>(object: &'a Value, list: &str) -> Vec<&'a str> {
 /// A duration in Go's form, such as `1h30m`.
 fn duration(text: &Value) -> Result<Duration> {
     let text = text.as_str().context("it is missing")?;
-    api_duration::parse_setting(text).with_context(|| format!("{text:?} is no duration such as 1h30m"))
+    api_duration::parse_setting(text)
+        .with_context(|| format!("{text:?} is no duration such as 1h30m"))
 }

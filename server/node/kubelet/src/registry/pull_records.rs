@@ -24,7 +24,10 @@ pub struct PullRecords {
 
 impl PullRecords {
     pub fn new(root_dir: &Path) -> Self {
-        Self { pulled: Mutex::new(root_dir.join("image-pulls/pulled")), pulling: root_dir.join("image-pulls/pulling") }
+        Self {
+            pulled: Mutex::new(root_dir.join("image-pulls/pulled")),
+            pulling: root_dir.join("image-pulls/pulling"),
+        }
     }
 
     /// The record of an image; `None` when the agent has not pulled it. One that is damaged, or not written yet, admits nobody.
@@ -50,7 +53,8 @@ impl PullRecords {
     pub fn add(&self, name: &str, id: &str, repository: &str, proof: Option<Proof>) -> Result<()> {
         let pulled = self.pulled.lock();
         let file = pulled.join(digest(id));
-        let mut record: PullRecord = api_json::from_slice(&fs::read(&file).unwrap_or_default()).unwrap_or_default();
+        let mut record: PullRecord =
+            api_json::from_slice(&fs::read(&file).unwrap_or_default()).unwrap_or_default();
         record.add(repository, proof);
         files::make_folder(&pulled, 0o700)?;
         files::replace(&file, api_json::to_vec(&record)?)?;
@@ -59,9 +63,14 @@ impl PullRecords {
 
     /// Removes the records of images that the runtime no longer has.
     pub async fn forget_removed(&self, runtime: &Runtime) -> Result<()> {
-        let modified = |file: &Path| -> Option<SystemTime> { file.metadata().ok()?.modified().ok() };
-        let before: Vec<_> = files::list(&self.pulled.lock()).into_iter().map(|file| (modified(&file), file)).collect();
-        let present: Vec<_> = runtime.images().await?.iter().map(|image| digest(&image.id)).collect();
+        let modified =
+            |file: &Path| -> Option<SystemTime> { file.metadata().ok()?.modified().ok() };
+        let before: Vec<_> = files::list(&self.pulled.lock())
+            .into_iter()
+            .map(|file| (modified(&file), file))
+            .collect();
+        let present: Vec<_> =
+            runtime.images().await?.iter().map(|image| digest(&image.id)).collect();
         let _unchanging = self.pulled.lock();
         for (at, file) in before {
             // An image may have been pulled again since the runtime's answer.
@@ -74,7 +83,9 @@ impl PullRecords {
 
     fn intents(&self, name: &str) -> impl Iterator<Item = PathBuf> + use<> {
         let prefix = digest(name);
-        files::list(&self.pulling).into_iter().filter(move |file| files::name(file).starts_with(&prefix))
+        files::list(&self.pulling)
+            .into_iter()
+            .filter(move |file| files::name(file).starts_with(&prefix))
     }
 }
 
@@ -86,7 +97,9 @@ mod tests {
     fn an_image_is_closed_from_the_start_of_its_pull() {
         let root = tempfile::tempdir().unwrap();
         let proofs = [Proof { owner: "secret".into(), digest: "login".into() }];
-        let admits = |proofs| PullRecords::new(root.path()).get("r:1", "id").map(|record| record.admits("r", proofs));
+        let admits = |proofs| {
+            PullRecords::new(root.path()).get("r:1", "id").map(|record| record.admits("r", proofs))
+        };
         assert_eq!(admits(&[]), None);
         PullRecords::new(root.path()).announce("r:1", "pod").unwrap();
         assert_eq!(admits(&proofs), Some(false));

@@ -40,7 +40,8 @@ impl Rewrite {
         for pattern in rules.keys() {
             Regex::new(pattern)?;
         }
-        let alias = format!("rewrite-{}-mirror.invalid", registry.replace([':', '[', ']', '*'], "-"));
+        let alias =
+            format!("rewrite-{}-mirror.invalid", registry.replace([':', '[', ']', '*'], "-"));
         Ok(Self { alias, rules: rules.clone() })
     }
 
@@ -59,7 +60,11 @@ impl Rewrite {
         let mut results = self.rules.iter().filter_map(|(pattern, replacement)| {
             Some(Regex::new(pattern).ok()?.replace_all(path, replacement.as_str()).into_owned())
         });
-        format!("{}/{}", self.alias, results.find(|result| result != path).as_deref().unwrap_or(path))
+        format!(
+            "{}/{}",
+            self.alias,
+            results.find(|result| result != path).as_deref().unwrap_or(path)
+        )
     }
 }
 
@@ -76,7 +81,13 @@ pub fn with_repository(image: &str, repository: &str) -> String {
 }
 
 /// Moves an image's tags and digests from one repository to another, and waits until CRI shows that.
-pub async fn rename(flags: &Flags, runtime: &Runtime, id: &str, from: &str, to: &str) -> Result<()> {
+pub async fn rename(
+    flags: &Flags,
+    runtime: &Runtime,
+    id: &str,
+    from: &str,
+    to: &str,
+) -> Result<()> {
     // ctr replaces a tag in two steps, between which another ctr would fail.
     static RENAMING: Mutex<()> = Mutex::const_new(());
     let _renaming = RENAMING.lock().await;
@@ -88,7 +99,14 @@ pub async fn rename(flags: &Flags, runtime: &Runtime, id: &str, from: &str, to: 
             };
             let new = with_repository(old, to);
             if !names.contains(&new) {
-                program::run(program::ctr(flags).args(["images", "tag", "--force", id, new.as_str()])).await?;
+                program::run(program::ctr(flags).args([
+                    "images",
+                    "tag",
+                    "--force",
+                    id,
+                    new.as_str(),
+                ]))
+                .await?;
             }
             program::run(program::ctr(flags).args(["images", "remove", old.as_str()])).await?;
             sleep(POLL).await;
@@ -114,7 +132,8 @@ mod tests {
             ("^other/", "cache/", "team/app@sha256:0a", "team/app@sha256:0a"),
         ] {
             let rules = BTreeMap::from([(pattern.to_owned(), replacement.to_owned())]);
-            let rewrite = Rewrite::read(&Rewrite::new("a.example:5000", &rules).unwrap().comment()).unwrap();
+            let rewrite =
+                Rewrite::read(&Rewrite::new("a.example:5000", &rules).unwrap().comment()).unwrap();
             let name = with_repository(image, &rewrite.apply("team/app"));
             assert_eq!(name, format!("rewrite-a.example-5000-mirror.invalid/{expected}"));
         }

@@ -27,10 +27,13 @@ pub async fn assign(context: &Context, pod: &Pod) -> Result<(), Kill> {
     if !context.resources.ledger().owes(pod) {
         return Ok(());
     }
-    let is_removed = |owner: &str| context.pods.get(owner).is_some_and(|handle| handle.is_removed());
-    let is_settled = |ledger: &Ledger| !ledger.expects_plugin(pod) && !ledger.owners().any(is_removed);
+    let is_removed =
+        |owner: &str| context.pods.get(owner).is_some_and(|handle| handle.is_removed());
+    let is_settled =
+        |ledger: &Ledger| !ledger.expects_plugin(pod) && !ledger.owners().any(is_removed);
     let mut changes = context.resources.subscribe();
-    let _ = tokio::time::timeout(WAIT_LIMIT, async { changes.wait_for(is_settled).await.is_ok() }).await;
+    let _ = tokio::time::timeout(WAIT_LIMIT, async { changes.wait_for(is_settled).await.is_ok() })
+        .await;
     let _turn = context.resources.assigning.lock().await;
     Box::pin(assign_containers(context, pod)).await.inspect_err(|_| release(context, uid(pod)))
 }
@@ -39,20 +42,33 @@ async fn assign_containers(context: &Context, pod: &Pod) -> Result<(), Kill> {
     let mut affinity = None;
     for container in Vec::from_iter(containers::all(pod)) {
         affinity = context.resources.ledger().affinity(pod, container, affinity)?;
-        assign_devices(context, pod, container, affinity).await.map_err(|error| unexpected(format!("{error:#}")))?;
+        assign_devices(context, pod, container, affinity)
+            .await
+            .map_err(|error| unexpected(format!("{error:#}")))?;
         context.resources.update(|ledger| ledger.assign_cpus(pod, container, affinity))?;
     }
     context.resources.save().map_err(|error| unexpected(format!("{error:#}")))
 }
 
-async fn assign_devices(context: &Context, pod: &Pod, container: Container<'_>, affinity: Option<Mask>) -> Result<()> {
+async fn assign_devices(
+    context: &Context,
+    pod: &Pod,
+    container: Container<'_>,
+    affinity: Option<Mask>,
+) -> Result<()> {
     let missing = context.resources.ledger().devices.missing(pod, container);
     for resource in missing.keys() {
-        let choice =
-            context.resources.ledger().devices.choose(pod, container, resource, affinity).map_err(Error::msg)?;
+        let choice = context
+            .resources
+            .ledger()
+            .devices
+            .choose(pod, container, resource, affinity)
+            .map_err(Error::msg)?;
         let (ids, edits) = device_plugins::allocate(context, resource, choice).await?;
         let answer = STANDARD.encode(edits);
-        context.resources.update(|ledger| ledger.devices.grant(uid(pod), container.name, resource, &ids, answer));
+        context.resources.update(|ledger| {
+            ledger.devices.grant(uid(pod), container.name, resource, &ids, answer)
+        });
     }
     Ok(())
 }
@@ -76,21 +92,34 @@ pub async fn edits(context: &Context, pod: &Pod, container: Container<'_>) -> Re
     if resources.ledger().claims.missing(pod).is_ok_and(|names| !names.is_empty()) {
         dra::prepare(context, pod).await?;
     }
-    let (grants, mut all) =
-        (Vec::from_iter(resources.ledger().devices.grants(uid(pod), container.name).cloned()), Edits::default());
+    let (grants, mut all) = (
+        Vec::from_iter(resources.ledger().devices.grants(uid(pod), container.name).cloned()),
+        Edits::default(),
+    );
     for grant in grants {
-        let state = resources.ledger().devices.resources.get(&grant.resource).map(|it| (it.presence, it.pre_start));
+        let state = resources
+            .ledger()
+            .devices
+            .resources
+            .get(&grant.resource)
+            .map(|it| (it.presence, it.pre_start));
         // After a boot the devices may not work before their plugin has set them up.
         let Some((Presence::Connected | Presence::Disconnected(_), pre_start)) = state else {
             bail!("the device plugin of {} has not registered", grant.resource);
         };
         if pre_start {
-            device_plugins::pre_start(context, &grant.resource, Vec::from_iter(grant.ids())).await?;
+            device_plugins::pre_start(context, &grant.resource, Vec::from_iter(grant.ids()))
+                .await?;
         }
         add(&mut all, Edits::decode(&STANDARD.decode(&grant.answer)?[..])?);
     }
-    let cdi_devices =
-        resources.ledger().claims.cdi_devices(pod, container).into_iter().map(|name| CdiDevice { name }).collect();
+    let cdi_devices = resources
+        .ledger()
+        .claims
+        .cdi_devices(pod, container)
+        .into_iter()
+        .map(|name| CdiDevice { name })
+        .collect();
     add(&mut all, Edits { cdi_devices, ..Edits::default() });
     Ok(all)
 }

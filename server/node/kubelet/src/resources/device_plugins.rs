@@ -12,8 +12,8 @@ use server_pod_planner::resources::devices::{Choice, Device, Presence, Resource}
 use tokio::sync::Notify;
 
 use super::messages::{
-    AllocateResponse, Candidates, DeviceIdLists, DeviceIds, DeviceList, Edits, ListedDevice, PreferenceRequest,
-    RegisterRequest,
+    AllocateResponse, Candidates, DeviceIdLists, DeviceIds, DeviceList, Edits, ListedDevice,
+    PreferenceRequest, RegisterRequest,
 };
 use super::store::DevicePlugin;
 use crate::context::Context;
@@ -32,8 +32,9 @@ const CONNECT_RETRY: Duration = Duration::from_millis(200);
 /// Serves `kubelet.sock`. Plugins register again when they see that it is new, or that their own socket has gone.
 pub async fn serve(context: Arc<Context>) {
     let folder = context.flags.device_plugins_dir();
-    for path in
-        files::list(&folder).into_iter().filter(|path| path.metadata().is_ok_and(|it| it.file_type().is_socket()))
+    for path in files::list(&folder)
+        .into_iter()
+        .filter(|path| path.metadata().is_ok_and(|it| it.file_type().is_socket()))
     {
         let _ = std::fs::remove_file(path);
     }
@@ -42,8 +43,15 @@ pub async fn serve(context: Arc<Context>) {
         let (context, folder) = (context.clone(), folder.clone());
         async move {
             grpc::require_method(&method, &["/v1beta1.Registration/Register"])?;
-            let RegisterRequest { version, endpoint, resource_name } = RegisterRequest::decode(request)?;
-            connect(&context, resource_name, folder.join(endpoint.trim_start_matches('/')), &[version]).await?;
+            let RegisterRequest { version, endpoint, resource_name } =
+                RegisterRequest::decode(request)?;
+            connect(
+                &context,
+                resource_name,
+                folder.join(endpoint.trim_start_matches('/')),
+                &[version],
+            )
+            .await?;
             Ok(Vec::new())
         }
         .boxed()
@@ -70,16 +78,22 @@ pub async fn connect(
     );
     let (connection, begun) = (Connection::new(&socket), tokio::time::Instant::now());
     let options = loop {
-        match connection.call("v1beta1.DevicePlugin/GetDevicePluginOptions", (), CONNECT_LIMIT).await {
+        match connection
+            .call("v1beta1.DevicePlugin/GetDevicePluginOptions", (), CONNECT_LIMIT)
+            .await
+        {
             Err(error) if grpc::refusal(&error).is_none() && begun.elapsed() < CONNECT_LIMIT => {
                 tokio::time::sleep(CONNECT_RETRY).await;
             }
             answer => break answer.context("failed to get device plugin options")?,
         }
     };
-    let plugin = Arc::new(DevicePlugin { resource, socket, connection, options, stop: Arc::default() });
+    let plugin =
+        Arc::new(DevicePlugin { resource, socket, connection, options, stop: Arc::default() });
     let mut plugins = context.resources.plugins.lock();
-    let replaced = plugins.iter().filter(|other| other.socket == plugin.socket && other.resource == plugin.resource);
+    let replaced = plugins
+        .iter()
+        .filter(|other| other.socket == plugin.socket && other.resource == plugin.resource);
     replaced.for_each(|other| other.stop.notify_one());
     plugins.push(plugin.clone());
     tracing::info!(resource = plugin.resource, "a device plugin has registered");
@@ -110,39 +124,69 @@ async fn take_lists(context: &Context, plugin: &DevicePlugin) -> Result<()> {
             (id, Device { healthy: health == "Healthy", nodes })
         };
         let devices = devices.into_iter().map(device).collect();
-        let resource =
-            Resource { devices, presence: Presence::Connected, pre_start: plugin.options.pre_start_required };
-        context.resources.update(|ledger| ledger.devices.resources.insert(plugin.resource.clone(), resource));
+        let resource = Resource {
+            devices,
+            presence: Presence::Connected,
+            pre_start: plugin.options.pre_start_required,
+        };
+        context
+            .resources
+            .update(|ledger| ledger.devices.resources.insert(plugin.resource.clone(), resource));
     }
     Ok(())
 }
 
 fn plugin(context: &Context, resource: &str) -> Result<Arc<DevicePlugin>> {
-    let found = context.resources.plugins.lock().iter().rfind(|plugin| plugin.resource == resource).cloned();
+    let found = context
+        .resources
+        .plugins
+        .lock()
+        .iter()
+        .rfind(|plugin| plugin.resource == resource)
+        .cloned();
     found.with_context(|| format!("the device plugin of {resource} is not connected"))
 }
 
 /// Has the plugin choose and allocate devices. Returns their ids, and its encoded [`Edits`].
-pub async fn allocate(context: &Context, resource: &str, choice: Choice) -> Result<(Vec<String>, Vec<u8>)> {
+pub async fn allocate(
+    context: &Context,
+    resource: &str,
+    choice: Choice,
+) -> Result<(Vec<String>, Vec<u8>)> {
     let (plugin, mut preferred) = (plugin(context, resource)?, DeviceIdLists::default());
     if plugin.options.has_preferences && choice.fixed.len() < choice.count {
-        let (available, must_include) = ([&choice.fixed[..], &choice.candidates].concat(), choice.fixed.clone());
+        let (available, must_include) =
+            ([&choice.fixed[..], &choice.candidates].concat(), choice.fixed.clone());
         let request = PreferenceRequest {
-            containers: vec![Candidates { available, must_include, size: choice.count.try_into()? }],
+            containers: vec![Candidates {
+                available,
+                must_include,
+                size: choice.count.try_into()?,
+            }],
         };
-        let answer = plugin.connection.call("v1beta1.DevicePlugin/GetPreferredAllocation", request, CALL_LIMIT).await;
+        let answer = plugin
+            .connection
+            .call("v1beta1.DevicePlugin/GetPreferredAllocation", request, CALL_LIMIT)
+            .await;
         preferred = answer.context("device plugin GetPreferredAllocation rpc failed with err")?;
     }
     let ids = choice.settle(preferred.containers.first().map_or(&[], |first| &first.ids));
     let request = DeviceIdLists { containers: vec![DeviceIds { ids: ids.clone() }] };
-    let answer: AllocateResponse = plugin.connection.call("v1beta1.DevicePlugin/Allocate", request, CALL_LIMIT).await?;
-    let edits = answer.containers.into_iter().next().context("no containers return in allocation response")?;
+    let answer: AllocateResponse =
+        plugin.connection.call("v1beta1.DevicePlugin/Allocate", request, CALL_LIMIT).await?;
+    let edits = answer
+        .containers
+        .into_iter()
+        .next()
+        .context("no containers return in allocation response")?;
     Edits::decode(&edits[..])?;
     Ok((ids, edits))
 }
 
 pub async fn pre_start(context: &Context, resource: &str, ids: Vec<String>) -> Result<()> {
     let connection = plugin(context, resource)?.connection.clone();
-    let answer = connection.call("v1beta1.DevicePlugin/PreStartContainer", DeviceIds { ids }, PRE_START_LIMIT).await;
+    let answer = connection
+        .call("v1beta1.DevicePlugin/PreStartContainer", DeviceIds { ids }, PRE_START_LIMIT)
+        .await;
     answer.context("device plugin PreStartContainer rpc failed with err")
 }

@@ -16,7 +16,9 @@ use server_pod_planner::resources::claims::{Claim, Device, Health};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use super::messages::{ClaimName, ClaimsRequest, HealthReport, PrepareResponse, PreparedDevice, UnprepareResponse};
+use super::messages::{
+    ClaimName, ClaimsRequest, HealthReport, PrepareResponse, PreparedDevice, UnprepareResponse,
+};
 use super::store::Driver;
 use crate::cluster::uid;
 use crate::context::Context;
@@ -33,8 +35,15 @@ const GONE_AFTER: Duration = Duration::from_secs(30);
 const HEALTH_RETRY: Duration = Duration::from_secs(5);
 
 /// Uses a driver whenever its socket answers, until the result is notified.
-pub fn register(context: &Arc<Context>, name: String, socket: PathBuf, services: &[String]) -> Result<Arc<Notify>> {
-    let offered = |known: [&'static str; 2]| known.into_iter().find(|known| services.iter().any(|it| it == known));
+pub fn register(
+    context: &Arc<Context>,
+    name: String,
+    socket: PathBuf,
+    services: &[String],
+) -> Result<Arc<Notify>> {
+    let offered = |known: [&'static str; 2]| {
+        known.into_iter().find(|known| services.iter().any(|it| it == known))
+    };
     let service = offered(SERVICES).with_context(|| {
         format!("none of services supported by the plugin ({services:?}) are supported by the kubelet ({SERVICES:?})")
     })?;
@@ -43,8 +52,13 @@ pub fn register(context: &Arc<Context>, name: String, socket: PathBuf, services:
         "{name:?} is not the name of a DRA driver"
     );
     tracing::info!(driver = name, "a DRA driver has registered");
-    let driver = Arc::new(Driver { name, connection: Connection::new(&socket), service: service.to_owned() });
-    let (context, health, stop) = (context.clone(), offered(HEALTH_SERVICES), Arc::new(Notify::new()));
+    let driver = Arc::new(Driver {
+        name,
+        connection: Connection::new(&socket),
+        service: service.to_owned(),
+    });
+    let (context, health, stop) =
+        (context.clone(), offered(HEALTH_SERVICES), Arc::new(Notify::new()));
     let stopped = stop.clone();
     tokio::spawn(async move {
         tokio::select! {
@@ -72,12 +86,16 @@ async fn follow(context: &Arc<Context>, driver: &Arc<Driver>, socket: &Path, hea
 
 /// Stops using an instance of a driver. Without another, the driver's slices go, so that no more pods are scheduled for it.
 fn withdraw(context: &Arc<Context>, driver: &Arc<Driver>) {
-    context.resources.drivers.send_modify(|drivers| drivers.retain(|other| !Arc::ptr_eq(other, driver)));
+    context
+        .resources
+        .drivers
+        .send_modify(|drivers| drivers.retain(|other| !Arc::ptr_eq(other, driver)));
     if find(context, &driver.name).is_ok() {
         return;
     }
     context.resources.update(|ledger| ledger.claims.forget_health(&driver.name));
-    let (context, name, mut drivers) = (context.clone(), driver.name.clone(), context.resources.drivers.subscribe());
+    let (context, name, mut drivers) =
+        (context.clone(), driver.name.clone(), context.resources.drivers.subscribe());
     tokio::spawn(async move {
         let removal = Box::pin(async {
             sleep(GONE_AFTER).await;
@@ -95,7 +113,8 @@ pub async fn remove_slices(context: Arc<Context>, driver: Option<String>) {
     // Not before a master answers: a late attempt would remove what drivers have published meanwhile.
     let _ = context.node.subscribe().wait_for(|node| !node.metadata().uid().is_empty()).await;
     let of_driver = driver.map(|name| format!(",spec.driver%3D{name}")).unwrap_or_default();
-    let path = format!("{API}/resourceslices?fieldSelector=spec.nodeName%3D{}{of_driver}", context.name);
+    let path =
+        format!("{API}/resourceslices?fieldSelector=spec.nodeName%3D{}{of_driver}", context.name);
     let mut backoff = Backoff::default();
     while let Err(error) = context.client.delete(&path, DeleteOptions::default().json()).await
         && error.code() != 404
@@ -117,7 +136,8 @@ async fn watch_health(context: &Context, driver: &Driver, service: Option<&str>)
 }
 
 async fn take_reports(context: &Context, driver: &Driver, service: &str) -> Result<()> {
-    let mut reports = driver.connection.stream(&format!("{service}/NodeWatchResources"), ()).await?;
+    let mut reports =
+        driver.connection.stream(&format!("{service}/NodeWatchResources"), ()).await?;
     while let Some(HealthReport { devices }) = reports.next().await? {
         context.resources.update(|ledger| {
             for report in devices {
@@ -127,7 +147,11 @@ async fn take_reports(context: &Context, driver: &Driver, service: &str) -> Resu
                     holds_s: report.timeout_seconds,
                 };
                 let device = report.device.unwrap_or_default();
-                ledger.claims.report_health([driver.name.clone(), device.pool, device.name], health, now_us());
+                ledger.claims.report_health(
+                    [driver.name.clone(), device.pool, device.name],
+                    health,
+                    now_us(),
+                );
             }
         });
     }
@@ -135,14 +159,17 @@ async fn take_reports(context: &Context, driver: &Driver, service: &str) -> Resu
 }
 
 fn find(context: &Context, name: &str) -> Result<Arc<Driver>> {
-    let found = context.resources.drivers.borrow().iter().rfind(|driver| driver.name == name).cloned();
+    let found =
+        context.resources.drivers.borrow().iter().rfind(|driver| driver.name == name).cloned();
     found.with_context(|| format!("DRA driver {name} is not registered"))
 }
 
 /// For each driver, its part of some claims.
 fn by_driver(claims: &[Claim]) -> Vec<(&str, Vec<ClaimName>)> {
     let name = |Claim { namespace, uid, name, .. }| ClaimName { namespace, uid, name };
-    let part = |driver| claims.iter().filter(move |claim| claim.drivers().any(|it| it == driver)).cloned().map(name);
+    let part = |driver| {
+        claims.iter().filter(move |claim| claim.drivers().any(|it| it == driver)).cloned().map(name)
+    };
     let drivers: BTreeSet<_> = claims.iter().flat_map(Claim::drivers).collect();
     drivers.into_iter().map(|driver| (driver, part(driver).collect())).collect()
 }
@@ -165,7 +192,11 @@ pub async fn prepare(context: &Context, pod: &Pod) -> Result<()> {
     let mut fetched = Vec::new();
     for name in &missing {
         let path = format!("{API}/namespaces/{}/resourceclaims/{name}", pod.metadata().namespace());
-        let stored = context.client.get(&path).await.with_context(|| format!("fetch ResourceClaim {name}"))?;
+        let stored = context
+            .client
+            .get(&path)
+            .await
+            .with_context(|| format!("fetch ResourceClaim {name}"))?;
         let claim = Claim::of(pod, ResourceClaim::of(&stored)).map_err(Error::msg)?;
         // Once a claim is recorded, its pod cannot go without the driver.
         claim.drivers().try_for_each(|driver| find(context, driver).map(drop))?;
@@ -180,13 +211,18 @@ pub async fn prepare(context: &Context, pod: &Pod) -> Result<()> {
     }
     resources.save()?;
     for (driver, names) in by_driver(&claims) {
-        let mut answer: PrepareResponse = call(context, driver, "NodePrepareResources", &names).await?;
+        let mut answer: PrepareResponse =
+            call(context, driver, "NodePrepareResources", &names).await?;
         for ClaimName { uid, name, .. } in names {
             let result = answer
                 .claims
                 .remove(&uid)
                 .with_context(|| format!("NodePrepareResources skipped ResourceClaim {name}"))?;
-            ensure!(result.error.is_empty(), "NodePrepareResources failed for ResourceClaim {name}: {}", result.error);
+            ensure!(
+                result.error.is_empty(),
+                "NodePrepareResources failed for ResourceClaim {name}: {}",
+                result.error
+            );
             let device = |PreparedDevice { requests, pool, name, cdi_ids, share_id }| Device {
                 pool,
                 name,
@@ -210,7 +246,8 @@ pub async fn unprepare(context: &Context, pod_uid: &str) -> Result<()> {
     }
     let claims = resources.update(|ledger| ledger.claims.leave(pod_uid));
     for (driver, names) in by_driver(&claims) {
-        let answer: UnprepareResponse = call(context, driver, "NodeUnprepareResources", &names).await?;
+        let answer: UnprepareResponse =
+            call(context, driver, "NodeUnprepareResources", &names).await?;
         for ClaimName { uid, name, .. } in names {
             let result = answer
                 .claims

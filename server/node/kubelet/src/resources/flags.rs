@@ -39,7 +39,8 @@ impl ResourceFlags {
 
     /// The ledger of this machine without pods.
     pub(crate) fn ledger(&self, reserved_milli: i64) -> Result<Ledger> {
-        let (policy, whole_pod) = (self.topology_manager_policy, self.topology_manager_scope == "pod");
+        let (policy, whole_pod) =
+            (self.topology_manager_policy, self.topology_manager_scope == "pod");
         let nodes = if policy == Policy::None { CpuSet::new() } else { topology::nodes() };
         ensure!(
             nodes.len() <= numa::NODES_MAX as usize,
@@ -47,8 +48,13 @@ impl ResourceFlags {
             numa::NODES_MAX
         );
         let nodes = nodes.into_iter().fold(0, |mask, node| mask | numa::bit(node.into()));
-        let is_on = |name: &str| self.cpu_manager_policy_options.iter().any(|(key, is_on)| key == name && *is_on);
-        let options = Options { whole_cores: is_on(WHOLE_CORES), strict_reservation: is_on(STRICT_RESERVATION) };
+        let is_on = |name: &str| {
+            self.cpu_manager_policy_options.iter().any(|(key, is_on)| key == name && *is_on)
+        };
+        let options = Options {
+            whole_cores: is_on(WHOLE_CORES),
+            strict_reservation: is_on(STRICT_RESERVATION),
+        };
         let named = self.reserved_cpus.clone().unwrap_or_default();
         let cpus = (self.cpu_manager_policy == "static")
             .then(|| CpuPool::new(topology::cpus(), named, reserved_milli, options));
@@ -67,7 +73,9 @@ fn cpu_list(text: &str) -> Result<CpuSet, &'static str> {
 
 fn option(text: &str) -> Result<(String, bool), &'static str> {
     match text.split_once('=').map(|(name, value)| (name, value.parse())) {
-        Some((name @ (WHOLE_CORES | STRICT_RESERVATION), Ok(is_on))) => Ok((name.to_owned(), is_on)),
+        Some((name @ (WHOLE_CORES | STRICT_RESERVATION), Ok(is_on))) => {
+            Ok((name.to_owned(), is_on))
+        }
         _ => Err("expected full-pcpus-only or strict-cpu-reservation, with =true or =false"),
     }
 }

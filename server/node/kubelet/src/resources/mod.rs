@@ -40,7 +40,9 @@ pub fn start(context: &Arc<Context>, reserved_milli: i64, tasks: &mut JoinSet<()
 
 fn report_counts(context: &Context) {
     let counts = context.resources.ledger().devices.counts();
-    context.node_state.send_if_modified(|state| std::mem::replace(&mut state.devices, counts) != state.devices);
+    context
+        .node_state
+        .send_if_modified(|state| std::mem::replace(&mut state.devices, counts) != state.devices);
 }
 
 /// Passes each change of the ledger on to the checkpoints, the Node and the pods that it concerns.

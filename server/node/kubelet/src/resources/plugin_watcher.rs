@@ -42,7 +42,9 @@ pub async fn run(context: Arc<Context>) {
     let (mut folders, mut pause) = (FolderWatch::new(), RETRY.0);
     loop {
         let (present, mut is_done) = (sockets(&context.flags.registry_dir(), &mut folders), true);
-        for (socket, plugin) in registered.clone().into_iter().filter(|(socket, _)| !present.contains(socket)) {
+        for (socket, plugin) in
+            registered.clone().into_iter().filter(|(socket, _)| !present.contains(socket))
+        {
             match plugin {
                 Plugin::Other(stop) => {
                     stop.notify_one();
@@ -57,7 +59,8 @@ pub async fn run(context: Arc<Context>) {
             }
         }
         failing.retain(|socket| present.contains(socket));
-        let new: Vec<_> = present.into_iter().filter(|socket| !registered.contains_key(socket)).collect();
+        let new: Vec<_> =
+            present.into_iter().filter(|socket| !registered.contains_key(socket)).collect();
         for socket in new {
             match Box::pin(register(&context, &socket.0)).await {
                 Ok(plugin) => drop(registered.insert(socket, plugin)),
@@ -82,8 +85,12 @@ fn sockets(folder: &Path, folders: &mut FolderWatch) -> Vec<Socket> {
     let mut found = Vec::new();
     for path in files::list(folder).into_iter().filter(|path| !files::name(path).starts_with('.')) {
         match path.metadata() {
-            Ok(file) if file.file_type().is_socket() => found.push((path, file.ctime(), file.ctime_nsec())),
-            Ok(file) if file.is_dir() && !path.is_symlink() => found.extend(sockets(&path, folders)),
+            Ok(file) if file.file_type().is_socket() => {
+                found.push((path, file.ctime(), file.ctime_nsec()))
+            }
+            Ok(file) if file.is_dir() && !path.is_symlink() => {
+                found.extend(sockets(&path, folders))
+            }
             _ => {}
         }
     }
@@ -97,20 +104,29 @@ async fn register(context: &Arc<Context>, socket: &Path) -> Result<Plugin> {
         registrar.call("pluginregistration.Registration/GetInfo", (), csi::ANSWER_LIMIT).await?;
     let endpoint = if endpoint.is_empty() { socket.to_owned() } else { endpoint.into() };
     let outcome = match r#type.as_str() {
-        "CSIPlugin" => csi::add_driver(context, &name, Connection::new(&endpoint)).await.map(|()| {
-            let updater = [csi::keep_limit_fresh(context.clone(), name.clone())].into_iter().collect();
-            Plugin::Csi { name, _updater: Arc::new(updater) }
-        }),
-        "DRAPlugin" => dra::register(context, name, endpoint, &supported_versions).map(Plugin::Other),
-        "DevicePlugin" => {
-            device_plugins::connect(context, name, endpoint, &supported_versions).await.map(Plugin::Other)
+        "CSIPlugin" => {
+            csi::add_driver(context, &name, Connection::new(&endpoint)).await.map(|()| {
+                let updater =
+                    [csi::keep_limit_fresh(context.clone(), name.clone())].into_iter().collect();
+                Plugin::Csi { name, _updater: Arc::new(updater) }
+            })
         }
+        "DRAPlugin" => {
+            dra::register(context, name, endpoint, &supported_versions).map(Plugin::Other)
+        }
+        "DevicePlugin" => device_plugins::connect(context, name, endpoint, &supported_versions)
+            .await
+            .map(Plugin::Other),
         other => Err(anyhow!("plugins of type {other} are not supported")),
     };
     let error = outcome.as_ref().err().map(|error| format!("{error:#}")).unwrap_or_default();
     let status = RegistrationStatus { plugin_registered: outcome.is_ok(), error };
     let told = registrar
-        .call::<()>("pluginregistration.Registration/NotifyRegistrationStatus", status, csi::ANSWER_LIMIT)
+        .call::<()>(
+            "pluginregistration.Registration/NotifyRegistrationStatus",
+            status,
+            csi::ANSWER_LIMIT,
+        )
         .await;
     let plugin = outcome?;
     if let (Err(_), Plugin::Other(stop)) = (&told, &plugin) {

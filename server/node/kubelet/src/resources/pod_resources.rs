@@ -15,8 +15,8 @@ use server_pod_planner::resources::devices::NO_NODE;
 use server_pod_planner::spec::containers::{self, Container, Role};
 
 use super::messages::{
-    AllocatableResources, CdiDevice, ClaimResource, ContainerDevices, ContainerResources, DynamicResource, NumaNode,
-    PodName, PodResources, PodResourcesList, Topology,
+    AllocatableResources, CdiDevice, ClaimResource, ContainerDevices, ContainerResources,
+    DynamicResource, NumaNode, PodName, PodResources, PodResourcesList, Topology,
 };
 use crate::cluster::uid;
 use crate::context::Context;
@@ -45,18 +45,31 @@ fn answer(context: &Context, method: &str, request: Bytes) -> Result<Vec<u8>> {
     let mut handles = context.pods.active();
     if method == GET {
         let PodName { name, namespace } = PodName::decode(request)?;
-        handles =
-            context.pods.named(&namespace, &name).into_iter().min_by_key(|it| it.is_removed()).into_iter().collect();
+        handles = context
+            .pods
+            .named(&namespace, &name)
+            .into_iter()
+            .min_by_key(|it| it.is_removed())
+            .into_iter()
+            .collect();
         ensure!(!handles.is_empty(), "pod {name} in namespace {namespace} not found");
     }
-    let pods = handles.iter().map(|handle| handle.pod()).map(|pod| of_pod(&context.resources.ledger(), &pod)).collect();
+    let pods = handles
+        .iter()
+        .map(|handle| handle.pod())
+        .map(|pod| of_pod(&context.resources.ledger(), &pod))
+        .collect();
     Ok(PodResourcesList { pods }.encode_to_vec())
 }
 
 /// A device has one entry for each of its NUMA nodes.
 fn entry(resource: &str, id: &str, node: i64) -> ContainerDevices {
     let topology = (node != NO_NODE).then(|| Topology { nodes: vec![NumaNode { id: node }] });
-    ContainerDevices { resource_name: resource.to_owned(), device_ids: vec![id.to_owned()], topology }
+    ContainerDevices {
+        resource_name: resource.to_owned(),
+        device_ids: vec![id.to_owned()],
+        topology,
+    }
 }
 
 fn allocatable(ledger: &Ledger) -> AllocatableResources {
@@ -74,7 +87,8 @@ fn allocatable(ledger: &Ledger) -> AllocatableResources {
 }
 
 fn of_pod(ledger: &Ledger, pod: &Pod) -> PodResources {
-    let lasting = containers::all(pod).filter(|container| matches!(container.role, Role::Sidecar | Role::App));
+    let lasting = containers::all(pod)
+        .filter(|container| matches!(container.role, Role::Sidecar | Role::App));
     PodResources {
         name: pod.metadata().name().to_owned(),
         namespace: pod.metadata().namespace().to_owned(),
@@ -107,5 +121,9 @@ fn of_claim(claim: &Claim) -> DynamicResource {
         ClaimResource { cdi_devices, driver: driver.to_owned(), pool, device: name, share_id }
     };
     let resources = claim.devices("").map(resource).collect();
-    DynamicResource { claim_name: claim.name.clone(), claim_namespace: claim.namespace.clone(), resources }
+    DynamicResource {
+        claim_name: claim.name.clone(),
+        claim_namespace: claim.namespace.clone(),
+        resources,
+    }
 }

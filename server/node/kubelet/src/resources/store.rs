@@ -87,7 +87,8 @@ impl Store {
 
     /// Begins with an empty ledger and what the checkpoints add to it.
     pub fn restore(&self, mut ledger: Ledger) {
-        ledger.devices = DevicePool::restore(self.read(DEVICES_FILE, |text| api_json::from_str(text)), now_us());
+        ledger.devices =
+            DevicePool::restore(self.read(DEVICES_FILE, |text| api_json::from_str(text)), now_us());
         let opened = |text: &str| api_json::from_str(&api_json::from_str::<Envelope>(text)?.data);
         ledger.claims = Claims::restore(self.read(CLAIMS_FILE, opened));
         // A node without devices or claims gets no files for them.
@@ -99,13 +100,19 @@ impl Store {
         self.ledger.send_replace(ledger);
     }
 
-    fn read<T: DeserializeOwned + Default>(&self, name: &str, parse: fn(&str) -> api_json::Result<T>) -> T {
+    fn read<T: DeserializeOwned + Default>(
+        &self,
+        name: &str,
+        parse: fn(&str) -> api_json::Result<T>,
+    ) -> T {
         let path = self.root.join(name);
         let outcome = match fs::read_to_string(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return T::default(),
             text => text.map_err(anyhow::Error::from).and_then(|text| Ok(parse(&text)?)),
         };
-        outcome.inspect_err(|error| tracing::warn!(%error, "cannot read {}", path.display())).unwrap_or_default()
+        outcome
+            .inspect_err(|error| tracing::warn!(%error, "cannot read {}", path.display()))
+            .unwrap_or_default()
     }
 
     /// Writes the checkpoints that have changed, so that they survive a power cut.
@@ -159,13 +166,16 @@ mod tests {
         };
         assert_eq!((holders().len(), fs::read_dir(root.path()).unwrap().count()), (0, 0));
         fs::create_dir(root.path().join("device-plugins")).unwrap();
-        let grant =
-            r#"{"PodUID":"a","ContainerName":"c","ResourceName":"x/y","DeviceIDs":{"-1":["0"]},"AllocResp":""}"#;
-        let devices = format!(r#"{{"Data":{{"PodDeviceEntries":[{grant}],"RegisteredDevices":{{}}}},"Checksum":1}}"#);
+        let grant = r#"{"PodUID":"a","ContainerName":"c","ResourceName":"x/y","DeviceIDs":{"-1":["0"]},"AllocResp":""}"#;
+        let devices = format!(
+            r#"{{"Data":{{"PodDeviceEntries":[{grant}],"RegisteredDevices":{{}}}},"Checksum":1}}"#
+        );
         fs::write(root.path().join(DEVICES_FILE), devices).unwrap();
         let claim = r#"{"ClaimUID":"u","ClaimName":"c","Namespace":"n","PodUIDs":{"b":{}},"DriverState":{"d":{"Devices":null}}}"#;
-        let claims =
-            Envelope { data: format!(r#"{{"kind":"DRACheckpoint","ClaimInfoStateList":[{claim}]}}"#), checksum: 1 };
+        let claims = Envelope {
+            data: format!(r#"{{"kind":"DRACheckpoint","ClaimInfoStateList":[{claim}]}}"#),
+            checksum: 1,
+        };
         fs::write(root.path().join(CLAIMS_FILE), api_json::to_string(&claims).unwrap()).unwrap();
         assert_eq!([holders(), holders()], [["a", "b"]; 2]);
         fs::write(root.path().join(DEVICES_FILE), "{").unwrap();

@@ -20,7 +20,11 @@ pub async fn check(
     first: &str,
 ) -> Result<(), Refusal> {
     let spec = match certificate {
-        Some((_, groups)) if groups.iter().any(|group| TRUSTED_GROUPS.contains(&group.as_str())) => return Ok(()),
+        Some((_, groups))
+            if groups.iter().any(|group| TRUSTED_GROUPS.contains(&group.as_str())) =>
+        {
+            return Ok(());
+        }
         Some((user, mut groups)) => {
             groups.push("system:authenticated".to_owned());
             typed!(SubjectAccessReviewSpec { user, groups })
@@ -36,11 +40,17 @@ pub async fn check(
         "exec" | "attach" | "portForward" | "trireme" => ("create", &["proxy"]),
         _ => ("get", &["proxy"]),
     };
-    let mut review =
-        typed!(SubjectAccessReview { api_version: "authorization.k8s.io/v1", kind: "SubjectAccessReview", spec });
+    let mut review = typed!(SubjectAccessReview {
+        api_version: "authorization.k8s.io/v1",
+        kind: "SubjectAccessReview",
+        spec
+    });
     for subresource in subresources {
         fill!(review, spec: { resource_attributes: { verb, version: "v1", resource: "nodes", subresource, name: context.name } });
-        let answer = context.client.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", review.json()).await?;
+        let answer = context
+            .client
+            .create("/apis/authorization.k8s.io/v1/subjectaccessreviews", review.json())
+            .await?;
         if SubjectAccessReview::of(&answer).status().allowed() == Some(true) {
             return Ok(());
         }
@@ -48,21 +58,32 @@ pub async fn check(
     let (user, subresources) = (spec.user(), subresources.join(" "));
     Err(Refusal(
         StatusCode::FORBIDDEN,
-        format!("Forbidden (user={user}, verb={verb}, resource=nodes, subresource(s)=[{subresources}])"),
+        format!(
+            "Forbidden (user={user}, verb={verb}, resource=nodes, subresource(s)=[{subresources}])"
+        ),
     ))
 }
 
 /// The user of a bearer token, in the fields of a SubjectAccessReview.
-async fn bearer(context: &Context, headers: &HeaderMap) -> Result<SubjectAccessReviewSpec, Refusal> {
+async fn bearer(
+    context: &Context,
+    headers: &HeaderMap,
+) -> Result<SubjectAccessReviewSpec, Refusal> {
     let unauthorized = || Refusal(StatusCode::UNAUTHORIZED, "Unauthorized".to_owned());
     let token = headers
         .get(header::AUTHORIZATION)
         .and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "))
         .ok_or_else(unauthorized)?;
-    let review = typed!(TokenReview { api_version: "authentication.k8s.io/v1", kind: "TokenReview", spec: { token } });
-    let answer = context.client.create("/apis/authentication.k8s.io/v1/tokenreviews", review.json()).await?;
+    let review = typed!(TokenReview {
+        api_version: "authentication.k8s.io/v1",
+        kind: "TokenReview",
+        spec: { token }
+    });
+    let answer =
+        context.client.create("/apis/authentication.k8s.io/v1/tokenreviews", review.json()).await?;
     let status = TokenReview::of(&answer).status();
-    let user = (status.authenticated() == Some(true)).then_some(status.user()).ok_or_else(unauthorized)?;
+    let user =
+        (status.authenticated() == Some(true)).then_some(status.user()).ok_or_else(unauthorized)?;
     Ok(typed!(SubjectAccessReviewSpec {
         user: user.username(),
         uid: user.uid(),

@@ -27,10 +27,17 @@ struct LogStream {
     bytes_left: usize,
 }
 
-pub fn serve(context: &Context, handle: Arc<PodHandle>, container: &str, query: &Query) -> Result<Response, Refusal> {
-    let instance = instance(&handle, container, query.flag("previous")).map_err(Refusal::bad_request)?;
-    let ago =
-        query.number::<i64>("sinceSeconds")?.map(|seconds| now_us().saturating_sub(seconds.saturating_mul(1_000_000)));
+pub fn serve(
+    context: &Context,
+    handle: Arc<PodHandle>,
+    container: &str,
+    query: &Query,
+) -> Result<Response, Refusal> {
+    let instance =
+        instance(&handle, container, query.flag("previous")).map_err(Refusal::bad_request)?;
+    let ago = query
+        .number::<i64>("sinceSeconds")?
+        .map(|seconds| now_us().saturating_sub(seconds.saturating_mul(1_000_000)));
     let selection = Selection {
         tail_lines: query.number("tailLines")?,
         since_us: query.parsed("sinceTime", api_kinds::time::parse)?.or(ago),
@@ -38,22 +45,33 @@ pub fn serve(context: &Context, handle: Arc<PodHandle>, container: &str, query: 
         stream: query.all("stream").find(|stream| *stream != "All").map(str::to_lowercase),
     };
     let reader =
-        Reader::open(context.dirs(&handle.pod()).log(container, instance.attempt), selection).map_err(|error| {
-            Refusal::bad_request(format!("unable to retrieve container logs for {}: {error}", instance.id))
-        })?;
-    let (followed, bytes_left) =
-        (query.flag("follow").then_some(instance.id), query.number("limitBytes")?.unwrap_or(usize::MAX));
-    let chunks = futures::stream::try_unfold(LogStream { reader, handle, followed, bytes_left }, LogStream::next);
+        Reader::open(context.dirs(&handle.pod()).log(container, instance.attempt), selection)
+            .map_err(|error| {
+                Refusal::bad_request(format!(
+                    "unable to retrieve container logs for {}: {error}",
+                    instance.id
+                ))
+            })?;
+    let (followed, bytes_left) = (
+        query.flag("follow").then_some(instance.id),
+        query.number("limitBytes")?.unwrap_or(usize::MAX),
+    );
+    let chunks = futures::stream::try_unfold(
+        LogStream { reader, handle, followed, bytes_left },
+        LogStream::next,
+    );
     Ok(([("content-type", "text/plain")], Body::from_stream(chunks)).into_response())
 }
 
 fn instance(handle: &PodHandle, name: &str, previous: bool) -> Result<Instance, String> {
     let (pod, report) = (handle.pod(), handle.report());
     let subject = format!("container {name:?} in pod {:?}", pod.metadata().name());
-    let status = containers::named(&pod, name).and_then(|container| container.status(report.status()));
+    let status =
+        containers::named(&pod, name).and_then(|container| container.status(report.status()));
     let state = status.ok_or_else(|| format!("{subject} is not available"))?.state();
     // While a container waits for its restart, its last instance is the previous one too.
-    match report.observed.history(name).nth(usize::from(previous && !state.waiting().is_present())) {
+    match report.observed.history(name).nth(usize::from(previous && !state.waiting().is_present()))
+    {
         Some(instance) => Ok(instance.clone()),
         None if previous => Err(format!("previous terminated {subject} not found")),
         None if state.terminated().is_present() => Err(format!("{subject} is terminated")),

@@ -40,8 +40,12 @@ pub async fn probe(target: SocketAddr) -> StatusCode {
     let mut attempts: FuturesUnordered<_> = (0..ATTEMPTS).map(attempt).collect();
     while let Some(failure) = attempts.next().await {
         match failure {
-            None | Some(ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset) => return StatusCode::OK,
-            Some(ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable) => {}
+            None | Some(ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset) => {
+                return StatusCode::OK;
+            }
+            Some(
+                ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable,
+            ) => {}
             Some(_) => return StatusCode::INTERNAL_SERVER_ERROR,
         }
     }

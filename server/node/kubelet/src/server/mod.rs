@@ -78,9 +78,10 @@ pub async fn serve(context: Arc<Context>, listener: TcpListener, tls: ServerTls)
     let server = Arc::new(Server { context, tls, sampler: Mutex::default() });
     loop {
         match listener.accept().await {
-            Ok((socket, _)) => {
-                drop(tokio::spawn(contain_future(Part::Request, server.clone().serve_connection(socket))))
-            }
+            Ok((socket, _)) => drop(tokio::spawn(contain_future(
+                Part::Request,
+                server.clone().serve_connection(socket),
+            ))),
             Err(_) => tokio::time::sleep(ACCEPT_RETRY).await,
         }
     }
@@ -91,33 +92,55 @@ impl Server {
         socket.set_nodelay(true)?;
         let mut config = ServerConfig::clone(&self.tls.config.borrow());
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
-        let stream =
-            tokio::time::timeout(HANDSHAKE_LIMIT, TlsAcceptor::from(Arc::new(config)).accept(socket)).await??;
+        let stream = tokio::time::timeout(
+            HANDSHAKE_LIMIT,
+            TlsAcceptor::from(Arc::new(config)).accept(socket),
+        )
+        .await??;
         let PortClient { stream, identity } = (self.tls.identify)(stream).await;
         let service = hyper::service::service_fn(move |request| {
             let (server, identity) = (self.clone(), identity());
             async move {
-                let answer = contain_future(Part::Request, Box::pin(server.answer(request, identity))).await;
-                Ok::<_, Infallible>(answer.unwrap_or_else(|panic| Err(panic.into())).into_response())
+                let answer =
+                    contain_future(Part::Request, Box::pin(server.answer(request, identity))).await;
+                Ok::<_, Infallible>(
+                    answer.unwrap_or_else(|panic| Err(panic.into())).into_response(),
+                )
             }
         });
         let mut http = hyper::server::conn::http1::Builder::new();
-        Ok(http.timer(TokioTimer::new()).serve_connection(TokioIo::new(stream), service).with_upgrades().await?)
+        Ok(http
+            .timer(TokioTimer::new())
+            .serve_connection(TokioIo::new(stream), service)
+            .with_upgrades()
+            .await?)
     }
 
-    async fn answer(&self, request: Request<Incoming>, identity: Option<Identity>) -> Result<Response, Refusal> {
+    async fn answer(
+        &self,
+        request: Request<Incoming>,
+        identity: Option<Identity>,
+    ) -> Result<Response, Refusal> {
         let (context, uri) = (&*self.context, request.uri().clone());
-        let (path, query): (Vec<_>, _) = (uri.path().trim_matches('/').split('/').collect(), Query::of(&uri));
+        let (path, query): (Vec<_>, _) =
+            (uri.path().trim_matches('/').split('/').collect(), Query::of(&uri));
         access::check(context, identity, request.headers(), path[0]).await?;
-        let is_for_debugging =
-            matches!(path[0], "exec" | "attach" | "portForward" | "containerLogs" | "runningpods" | "logs");
+        let is_for_debugging = matches!(
+            path[0],
+            "exec" | "attach" | "portForward" | "containerLogs" | "runningpods" | "logs"
+        );
         if is_for_debugging && !context.flags.enable_debugging_handlers {
-            return Err(Refusal(StatusCode::METHOD_NOT_ALLOWED, "Debug endpoints are disabled.".to_owned()));
+            return Err(Refusal(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "Debug endpoints are disabled.".to_owned(),
+            ));
         }
         let pod = |namespace, name| request::pod(context, namespace, name);
         let (handle, call) = match path[..] {
             ["exec", namespace, name, container] => (pod(namespace, name)?, Call::Exec(container)),
-            ["attach", namespace, name, container] => (pod(namespace, name)?, Call::Attach(container)),
+            ["attach", namespace, name, container] => {
+                (pod(namespace, name)?, Call::Attach(container))
+            }
             ["portForward", namespace, name] => (pod(namespace, name)?, Call::PortForward),
             ["containerLogs", namespace, name, container] => {
                 return container_logs::serve(context, pod(namespace, name)?, container, &query);
@@ -126,7 +149,10 @@ impl Server {
                 return node_logs::serve(Path::new(node_logs::FOLDER), uri.path());
             }
             ["logs", ..] => {
-                return Err(Refusal(StatusCode::METHOD_NOT_ALLOWED, "logs endpoint is disabled.".to_owned()));
+                return Err(Refusal(
+                    StatusCode::METHOD_NOT_ALLOWED,
+                    "logs endpoint is disabled.".to_owned(),
+                ));
             }
             ["trireme", ..] => return Ok((self.tls.routes)(request.map(Body::new)).await),
             _ => return self.document(&path).await,
@@ -139,11 +165,15 @@ impl Server {
             ["healthz"] => "ok".into_response(),
             ["pods" | "runningpods"] => axum::Json(self.pods()).into_response(),
             ["stats", "summary"] => {
-                axum::Json(self.sampler.lock().await.recent_summary(&self.context).await?).into_response()
+                axum::Json(self.sampler.lock().await.recent_summary(&self.context).await?)
+                    .into_response()
             }
             ["configz"] => axum::Json(configz::document(&self.context)).into_response(),
             // Unlike the kubelet's, it has the series of `/metrics/resource` too: the releases serve them here.
-            ["metrics"] => self.scrape(metrics::of_node, self.resource_metrics().await.unwrap_or_default()).await?,
+            ["metrics"] => {
+                self.scrape(metrics::of_node, self.resource_metrics().await.unwrap_or_default())
+                    .await?
+            }
             ["metrics", "cadvisor"] => self.scrape(cadvisor::scrape, String::new()).await?,
             ["metrics", "probes"] => self.scrape(metrics::of_probes, String::new()).await?,
             ["metrics", "resource"] => self.resource_metrics().await?.into_response(),
@@ -152,10 +182,17 @@ impl Server {
     }
 
     /// Assembles a page on a thread that may block.
-    async fn scrape(&self, assemble: fn(&Context) -> Page, appendix: String) -> anyhow::Result<Response> {
+    async fn scrape(
+        &self,
+        assemble: fn(&Context) -> Page,
+        appendix: String,
+    ) -> anyhow::Result<Response> {
         let context = self.context.clone();
-        let page = tokio::task::spawn_blocking(move || contain(Part::Request, || assemble(&context))).await??;
-        let chunks = futures::stream::iter(page.into_chunks().chain([appendix]).map(Ok::<_, Infallible>));
+        let page =
+            tokio::task::spawn_blocking(move || contain(Part::Request, || assemble(&context)))
+                .await??;
+        let chunks =
+            futures::stream::iter(page.into_chunks().chain([appendix]).map(Ok::<_, Infallible>));
         Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], Body::from_stream(chunks)).into_response())
     }
 
@@ -172,6 +209,7 @@ impl Server {
             pod.set_status(handle.report().status());
             pods.push(pod);
         }
-        typed!(PodList { api_version: "v1", kind: "PodList", metadata: {}, items: pods }).into_json()
+        typed!(PodList { api_version: "v1", kind: "PodList", metadata: {}, items: pods })
+            .into_json()
     }
 }

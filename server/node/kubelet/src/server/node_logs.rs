@@ -23,7 +23,8 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 
 /// Answers a request for `path`, which is `/logs` or below it.
 pub fn serve(root: &Path, path: &str) -> Result<Response, Refusal> {
-    let relative = percent_decode_str(path.trim_matches('/').trim_start_matches("logs")).decode_utf8_lossy();
+    let relative =
+        percent_decode_str(path.trim_matches('/').trim_start_matches("logs")).decode_utf8_lossy();
     let (_held, opened) = open_below(root, &relative).ok_or_else(Refusal::not_found)?;
     if opened.is_file() {
         let read = |file: File| {
@@ -34,8 +35,10 @@ pub fn serve(root: &Path, path: &str) -> Result<Response, Refusal> {
         let chunks = futures::stream::try_unfold(File::open(opened)?, move |file| async move {
             tokio::task::spawn_blocking(move || read(file)).await?
         });
-        let headers =
-            [(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
+        let headers = [
+            (header::CONTENT_TYPE, "text/plain; charset=utf-8"),
+            (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        ];
         Ok((headers, Body::from_stream(chunks)).into_response())
     } else if !opened.is_dir() {
         Err(Refusal::not_found())
@@ -52,20 +55,33 @@ pub fn serve(root: &Path, path: &str) -> Result<Response, Refusal> {
 fn open_below(root: &Path, relative: &str) -> Option<(rustix::fd::OwnedFd, PathBuf)> {
     let root = root.canonicalize().ok()?;
     // Behind a link of /proc are the files of containers, whose own /var/log would pass for ours.
-    let (path, resolve) = (root.join(relative.trim_start_matches('/')), ResolveFlags::NO_MAGICLINKS);
-    let held =
-        rustix::fs::openat2(rustix::fs::CWD, path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve).ok()?;
+    let (path, resolve) =
+        (root.join(relative.trim_start_matches('/')), ResolveFlags::NO_MAGICLINKS);
+    let held = rustix::fs::openat2(
+        rustix::fs::CWD,
+        path,
+        OFlags::PATH | OFlags::CLOEXEC,
+        Mode::empty(),
+        resolve,
+    )
+    .ok()?;
     let opened = PathBuf::from(format!("/proc/self/fd/{}", held.as_raw_fd()));
     opened.read_link().ok()?.starts_with(root).then_some((held, opened))
 }
 
 /// In the form of Go's file server, which clients parse.
 fn listing(folder: &Path) -> String {
-    let mut page = "<!doctype html>\n<meta name=\"viewport\" content=\"width=device-width\">\n<pre>\n".to_owned();
+    let mut page =
+        "<!doctype html>\n<meta name=\"viewport\" content=\"width=device-width\">\n<pre>\n"
+            .to_owned();
     for entry in files::list(folder) {
         let (name, slash) = (files::name(&entry), if entry.is_dir() { "/" } else { "" });
         let text = name.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-        let _ = writeln!(page, "<a href=\"{}{slash}\">{text}{slash}</a>", utf8_percent_encode(name, ESCAPED));
+        let _ = writeln!(
+            page,
+            "<a href=\"{}{slash}\">{text}{slash}</a>",
+            utf8_percent_encode(name, ESCAPED)
+        );
     }
     page + "</pre>\n"
 }

@@ -42,7 +42,11 @@ pub struct Query(Vec<(String, String)>);
 
 impl Query {
     pub fn of(uri: &Uri) -> Self {
-        Self(url::form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).into_owned().collect())
+        Self(
+            url::form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes())
+                .into_owned()
+                .collect(),
+        )
     }
 
     pub fn all(&self, name: &'static str) -> impl Iterator<Item = &str> {
@@ -57,10 +61,17 @@ impl Query {
         self.parsed(name, |value| value.parse().ok())
     }
 
-    pub fn parsed<T>(&self, name: &'static str, parse: fn(&str) -> Option<T>) -> Result<Option<T>, Refusal> {
+    pub fn parsed<T>(
+        &self,
+        name: &'static str,
+        parse: fn(&str) -> Option<T>,
+    ) -> Result<Option<T>, Refusal> {
         self.all(name)
             .next()
-            .map(|value| parse(value).ok_or_else(|| Refusal::bad_request(format!("invalid {name}: {value:?}"))))
+            .map(|value| {
+                parse(value)
+                    .ok_or_else(|| Refusal::bad_request(format!("invalid {name}: {value:?}")))
+            })
             .transpose()
     }
 }

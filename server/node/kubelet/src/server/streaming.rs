@@ -35,11 +35,18 @@ pub async fn serve(
         return Err(Refusal::bad_request("Upgrade request required"));
     }
     let tty = query.flag("tty");
-    let streams =
-        Streams { stdin: query.flag("input"), stdout: query.flag("output"), stderr: query.flag("error") && !tty, tty };
+    let streams = Streams {
+        stdin: query.flag("input"),
+        stdout: query.flag("output"),
+        stderr: query.flag("error") && !tty,
+        tty,
+    };
     let url = locate(runtime, handle, call, query, streams).await?;
-    let translation =
-        if matches!(call, Call::PortForward) { Translation::PortForward } else { Translation::Command(streams) };
+    let translation = if matches!(call, Call::PortForward) {
+        Translation::PortForward
+    } else {
+        Translation::Command(streams)
+    };
     let accepted = translation.accept(request.headers());
     let mut answer = match accepted {
         Some(_) => open(&url, Method::POST, translation.runtime_headers()).await?,
@@ -49,7 +56,8 @@ pub async fn serve(
         let (client, runtime) = (hyper::upgrade::on(request), hyper::upgrade::on(&mut answer));
         let translates = accepted.map(|headers| *answer.headers_mut() = headers).is_some();
         tokio::spawn(contain_future(Part::Request, async move {
-            let (mut client, mut runtime) = (TokioIo::new(client.await?), TokioIo::new(runtime.await?));
+            let (mut client, mut runtime) =
+                (TokioIo::new(client.await?), TokioIo::new(runtime.await?));
             if translates {
                 return translation.run(client, runtime).await;
             }
@@ -70,18 +78,26 @@ async fn locate(
     let (report, Streams { stdin, stdout, stderr, tty }) = (handle.report(), streams);
     let running = |name: &str| {
         let found = report.observed.history(name).find(|instance| instance.alive());
-        found.map(|instance| instance.id.clone()).with_context(|| format!("container not found ({name:?})"))
+        found
+            .map(|instance| instance.id.clone())
+            .with_context(|| format!("container not found ({name:?})"))
     };
     let location = match call {
         Call::Exec(name) => {
             let cmd = query.all("command").map(str::to_owned).collect();
-            runtime.exec(ExecRequest { id: running(name)?, cmd, tty, stdin, stdout, stderr }).await?
+            runtime
+                .exec(ExecRequest { id: running(name)?, cmd, tty, stdin, stdout, stderr })
+                .await?
         }
-        Call::Attach(name) => runtime.attach(AttachRequest { id: running(name)?, stdin, tty, stdout, stderr }).await?,
+        Call::Attach(name) => {
+            runtime.attach(AttachRequest { id: running(name)?, stdin, tty, stdout, stderr }).await?
+        }
         Call::PortForward => {
             let id = report.observed.sandbox().context("the pod is not running")?.id.clone();
-            let ports =
-                query.all("port").flat_map(|list| list.split(',')).map(|port| port.parse::<u16>().map(i32::from));
+            let ports = query
+                .all("port")
+                .flat_map(|list| list.split(','))
+                .map(|port| port.parse::<u16>().map(i32::from));
             let ports = ports
                 .collect::<Result<_, _>>()
                 .map_err(|error| Refusal::bad_request(format!("invalid port: {error}")))?;
@@ -97,7 +113,9 @@ async fn open(url: &Uri, method: Method, mut headers: HeaderMap) -> Result<Respo
     headers.insert(header::HOST, address.parse()?);
     let mut request = Request::builder().method(method).uri(url.path()).body(())?;
     *request.headers_mut() = headers;
-    let socket = TcpStream::connect(address).await.context("connecting to the runtime's streaming server")?;
+    let socket = TcpStream::connect(address)
+        .await
+        .context("connecting to the runtime's streaming server")?;
     socket.set_nodelay(true)?;
     Ok(api_http::http1::send(Box::new(socket), request).await?)
 }

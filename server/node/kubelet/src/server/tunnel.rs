@@ -37,7 +37,8 @@ pub async fn run(context: Arc<Context>) {
         let answer = context.client.get("/trireme/masters").await;
         if let Ok(Ok(masters)) = answer.map(api_json::from_value::<Vec<String>>) {
             // Masters of earlier releases do not tell it.
-            if (tunnels.len() != masters.len() || masters.iter().any(|master| !tunnels.contains_key(master)))
+            if (tunnels.len() != masters.len()
+                || masters.iter().any(|master| !tunnels.contains_key(master)))
                 && let Ok(address) = context.client.get("/trireme/virtual-address").await
             {
                 virtual_address = address.as_str().map(str::to_owned);
@@ -62,7 +63,10 @@ async fn keep_open(context: Arc<Context>, master: String) {
     loop {
         renewals.mark_unchanged();
         let outcome = async {
-            let connection = context.client.upgrade(&master, "/trireme/tunnel?heartbeats", "trireme-tunnel").await?;
+            let connection = context
+                .client
+                .upgrade(&master, "/trireme/tunnel?heartbeats", "trireme-tunnel")
+                .await?;
             let mut tunnel = Box::pin(serve(context.clone(), connection));
             tokio::select! {
                 outcome = &mut tunnel => outcome?,
@@ -81,11 +85,19 @@ async fn keep_open(context: Arc<Context>, master: String) {
 async fn serve(context: Arc<Context>, connection: Upgraded) -> Result<()> {
     let service = hyper::service::service_fn(move |request| {
         let connecting = contain_future(Part::Request, answer(context.clone(), request));
-        async { Ok::<_, Infallible>(connecting.await.unwrap_or_else(|panic| Err(panic.into())).into_response()) }
+        async {
+            Ok::<_, Infallible>(
+                connecting.await.unwrap_or_else(|panic| Err(panic.into())).into_response(),
+            )
+        }
     });
     let mut http = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-    http.timer(TokioTimer::new()).keep_alive_interval(PERIOD).keep_alive_timeout(PERIOD).max_concurrent_streams(None);
-    http.initial_stream_window_size(STREAM_WINDOW_BYTES).initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+    http.timer(TokioTimer::new())
+        .keep_alive_interval(PERIOD)
+        .keep_alive_timeout(PERIOD)
+        .max_concurrent_streams(None);
+    http.initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
     Ok(http.serve_connection(connection, service).await?)
 }
 
@@ -93,7 +105,8 @@ async fn answer(context: Arc<Context>, request: Request<Incoming>) -> Result<Res
     let path = request.uri().path();
     if path == "/heartbeats" {
         Ok(liveness::heartbeats().into_response())
-    } else if let Some(target) = path.strip_prefix("/probe/").and_then(|target| target.parse().ok()) {
+    } else if let Some(target) = path.strip_prefix("/probe/").and_then(|target| target.parse().ok())
+    {
         Ok(liveness::probe(target).await.into_response())
     } else {
         connect(context, request).await.map(IntoResponse::into_response)
@@ -101,17 +114,21 @@ async fn answer(context: Arc<Context>, request: Request<Incoming>) -> Result<Res
 }
 
 async fn connect(context: Arc<Context>, request: Request<Incoming>) -> Result<(), Refusal> {
-    let target = request.uri().authority().and_then(|authority| authority.as_str().parse::<SocketAddr>().ok());
-    let Some(target) =
-        target.filter(|target| request.method() == Method::CONNECT && is_local(&context, &target.ip().to_string()))
-    else {
+    let target = request
+        .uri()
+        .authority()
+        .and_then(|authority| authority.as_str().parse::<SocketAddr>().ok());
+    let Some(target) = target.filter(|target| {
+        request.method() == Method::CONNECT && is_local(&context, &target.ip().to_string())
+    }) else {
         return Err(Refusal(
             StatusCode::FORBIDDEN,
             format!("{} is neither this node nor one of its pods", request.uri()),
         ));
     };
-    let mut socket =
-        TcpStream::connect(target).await.map_err(|error| Refusal(StatusCode::BAD_GATEWAY, error.to_string()))?;
+    let mut socket = TcpStream::connect(target)
+        .await
+        .map_err(|error| Refusal(StatusCode::BAD_GATEWAY, error.to_string()))?;
     socket.set_nodelay(true)?;
     tokio::spawn(async move {
         let mut master = TokioIo::new(hyper::upgrade::on(request).await?);
@@ -122,9 +139,7 @@ async fn connect(context: Arc<Context>, request: Request<Incoming>) -> Result<()
 
 fn is_local(context: &Context, ip: &String) -> bool {
     *ip == context.address
-        || context
-            .pods
-            .all()
-            .iter()
-            .any(|handle| handle.report().observed.sandbox().is_some_and(|sandbox| sandbox.ips.contains(ip)))
+        || context.pods.all().iter().any(|handle| {
+            handle.report().observed.sandbox().is_some_and(|sandbox| sandbox.ips.contains(ip))
+        })
 }

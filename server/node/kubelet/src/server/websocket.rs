@@ -54,9 +54,15 @@ impl Translation {
 
     /// The headers that complete a client's handshake; `None` unless it offers this protocol.
     pub fn accept(self, request: &HeaderMap) -> Option<HeaderMap> {
-        let lists = request.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|list| list.to_str().ok());
-        lists.flat_map(|list| list.split(',')).find(|offered| offered.trim() == self.protocols().0)?;
-        let mut headers = upgrade_headers("websocket", header::SEC_WEBSOCKET_PROTOCOL, self.protocols().0);
+        let lists = request
+            .get_all(header::SEC_WEBSOCKET_PROTOCOL)
+            .iter()
+            .filter_map(|list| list.to_str().ok());
+        lists
+            .flat_map(|list| list.split(','))
+            .find(|offered| offered.trim() == self.protocols().0)?;
+        let mut headers =
+            upgrade_headers("websocket", header::SEC_WEBSOCKET_PROTOCOL, self.protocols().0);
         headers.insert(
             header::SEC_WEBSOCKET_ACCEPT,
             derive_accept_key(request.get(header::SEC_WEBSOCKET_KEY)?.as_bytes()).parse().ok()?,
@@ -65,14 +71,19 @@ impl Translation {
     }
 
     pub fn runtime_headers(self) -> HeaderMap {
-        upgrade_headers("SPDY/3.1", HeaderName::from_static("x-stream-protocol-version"), self.protocols().1)
+        upgrade_headers(
+            "SPDY/3.1",
+            HeaderName::from_static("x-stream-protocol-version"),
+            self.protocols().1,
+        )
     }
 
     /// Carries data both ways until one side ends.
     pub async fn run(self, client: Connection, mut runtime: Connection) -> Result<()> {
         let channels = self.open_streams(&mut runtime).await?;
-        let config =
-            WebSocketConfig::default().read_buffer_size(BUFFER_BYTES).max_message_size(Some(spdy::PAYLOAD_MAX));
+        let config = WebSocketConfig::default()
+            .read_buffer_size(BUFFER_BYTES)
+            .max_message_size(Some(spdy::PAYLOAD_MAX));
         let (mut to_client, mut from_client) =
             Socket::from_raw_socket(client, Role::Server, Some(config)).await.split();
         let (from_runtime, to_runtime) = tokio::io::split(runtime);
@@ -80,19 +91,34 @@ impl Translation {
             () = self.forward_input(&channels, &mut from_client, to_runtime) => return Ok(()),
             outcome = self.forward_output(&channels, from_runtime, &mut to_client) => outcome?,
         }
-        to_client.send(Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() }))).await?;
-        Ok(tokio::time::timeout(CLOSE_LIMIT, async { while let Some(Ok(_)) = from_client.next().await {} }).await?)
+        to_client
+            .send(Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() })))
+            .await?;
+        Ok(tokio::time::timeout(CLOSE_LIMIT, async {
+            while let Some(Ok(_)) = from_client.next().await {}
+        })
+        .await?)
     }
 
     /// Returns the channel of each stream.
     async fn open_streams(self, runtime: &mut Connection) -> Result<Vec<u8>> {
-        let Self::Command(Streams { stdin, stdout, stderr, tty }) = self else { return Ok(Vec::new()) };
-        let all =
-            [(3, "error", true), (0, "stdin", stdin), (1, "stdout", stdout), (2, "stderr", stderr), (4, "resize", tty)];
+        let Self::Command(Streams { stdin, stdout, stderr, tty }) = self else {
+            return Ok(Vec::new());
+        };
+        let all = [
+            (3, "error", true),
+            (0, "stdin", stdin),
+            (1, "stdout", stdout),
+            (2, "stderr", stderr),
+            (4, "resize", tty),
+        ];
         let mut channels = Vec::new();
         for (channel, kind, _) in all.into_iter().filter(|(.., wanted)| *wanted) {
             runtime.write_all(&spdy::open(channels.len(), kind)).await?;
-            ensure!(spdy::read(runtime).await? == Frame::Reply, "the runtime refused the stream {kind}");
+            ensure!(
+                spdy::read(runtime).await? == Frame::Reply,
+                "the runtime refused the stream {kind}"
+            );
             channels.push(channel);
         }
         Ok(channels)
@@ -110,7 +136,9 @@ impl Translation {
             let bytes = match (self, &message[..]) {
                 (Self::PortForward, bytes) => Some(bytes.to_vec()),
                 (_, [CLOSE_CHANNEL, channel]) => stream(channel).map(spdy::close),
-                (_, [channel, bytes @ ..]) => stream(channel).map(|stream| spdy::data(stream, bytes)),
+                (_, [channel, bytes @ ..]) => {
+                    stream(channel).map(|stream| spdy::data(stream, bytes))
+                }
                 (_, []) => None,
             };
             // A command may end before its input does. Its output is still to be delivered.
@@ -144,7 +172,12 @@ impl Translation {
     }
 }
 
-fn upgrade_headers(upgrade: &'static str, protocol_header: HeaderName, protocol: &'static str) -> HeaderMap {
-    let headers = [(header::CONNECTION, "Upgrade"), (header::UPGRADE, upgrade), (protocol_header, protocol)];
+fn upgrade_headers(
+    upgrade: &'static str,
+    protocol_header: HeaderName,
+    protocol: &'static str,
+) -> HeaderMap {
+    let headers =
+        [(header::CONNECTION, "Upgrade"), (header::UPGRADE, upgrade), (protocol_header, protocol)];
     headers.into_iter().map(|(name, value)| (name, HeaderValue::from_static(value))).collect()
 }

@@ -24,7 +24,8 @@ pub fn write(volume: &Path, content: &Files, group: Option<u32>) -> Result<()> {
         hash.update(file.user.map(|user| user.to_string()).unwrap_or_default());
     }
     let version = format!("..{:.16x}", hash.finalize());
-    let is_present = fs::read_link(volume.join(DATA)).is_ok_and(|present| present == Path::new(&version));
+    let is_present =
+        fs::read_link(volume.join(DATA)).is_ok_and(|present| present == Path::new(&version));
     if !is_present || !is_intact(&volume.join(&version), content) {
         write_version(&volume.join(&version), content, group)?;
         let link = volume.join("..data_tmp");
@@ -42,12 +43,16 @@ pub fn write(volume: &Path, content: &Files, group: Option<u32>) -> Result<()> {
             fs::remove_dir_all(&entry)?;
         }
     }
-    Ok(missing.iter().try_for_each(|name| symlink(Path::new(DATA).join(name), volume.join(name)))?)
+    Ok(missing
+        .iter()
+        .try_for_each(|name| symlink(Path::new(DATA).join(name), volume.join(name)))?)
 }
 
 /// The files are not synced, so a power failure can leave their names without their content.
 fn is_intact(folder: &Path, content: &Files) -> bool {
-    content.iter().all(|(name, file)| fs::read(folder.join(name)).is_ok_and(|found| found[..] == file.content[..]))
+    content.iter().all(|(name, file)| {
+        fs::read(folder.join(name)).is_ok_and(|found| found[..] == file.content[..])
+    })
 }
 
 fn write_version(folder: &Path, content: &Files, group: Option<u32>) -> Result<()> {
@@ -56,7 +61,10 @@ fn write_version(folder: &Path, content: &Files, group: Option<u32>) -> Result<(
     for (name, file) in content {
         let mut path = folder.to_owned();
         for part in Path::new(name).components() {
-            ensure!(matches!(part, Component::Normal(_) | Component::CurDir), "invalid path {name:?}");
+            ensure!(
+                matches!(part, Component::Normal(_) | Component::CurDir),
+                "invalid path {name:?}"
+            );
             files::make_folder(&path, 0o755)?;
             share(&path, group)?;
             path.push(part);
@@ -85,7 +93,8 @@ mod tests {
     #[test]
     fn a_file_that_a_power_failure_emptied_is_written_again() {
         let volume = tempfile::tempdir().unwrap();
-        let content: Files = [("a".to_owned(), File { content: "1".into(), mode: 0o644, user: None })].into();
+        let content: Files =
+            [("a".to_owned(), File { content: "1".into(), mode: 0o644, user: None })].into();
         write(volume.path(), &content, None).unwrap();
         fs::write(volume.path().join("a"), "").unwrap();
         write(volume.path(), &content, None).unwrap();
@@ -96,9 +105,14 @@ mod tests {
     fn an_update_replaces_all_files_and_leaves_no_old_ones() {
         let volume = tempfile::tempdir().unwrap();
         for (names, text) in [(["a", "b/c"], "1"), (["b/c", "d"], "2"), (["b/c", "d"], "2")] {
-            let content = names.map(|name| (name.to_owned(), File { content: text.into(), mode: 0o644, user: None }));
+            let content = names.map(|name| {
+                (name.to_owned(), File { content: text.into(), mode: 0o644, user: None })
+            });
             write(volume.path(), &content.into(), None).unwrap();
-            assert_eq!(names.map(|name| fs::read_to_string(volume.path().join(name)).unwrap()), [text; 2]);
+            assert_eq!(
+                names.map(|name| fs::read_to_string(volume.path().join(name)).unwrap()),
+                [text; 2]
+            );
             assert_eq!(files::list(volume.path()).len(), 4, "two names, ..data and one version");
         }
     }

@@ -6,11 +6,12 @@ use anyhow::{Context as _, Result, bail, ensure};
 use api_kinds::selector::Selector;
 use api_kube::Reflector;
 use api_types::certificates::{
-    ClusterTrustBundleList, PodCertificateRequest, PodCertificateRequestSpec, PodCertificateRequestStatus,
+    ClusterTrustBundleList, PodCertificateRequest, PodCertificateRequestSpec,
+    PodCertificateRequestStatus,
 };
 use api_types::core::{
-    ClusterTrustBundleProjection, Pod, PodCertificateProjection, ServiceAccount, ServiceAccountTokenProjection,
-    VolumeProjection,
+    ClusterTrustBundleProjection, Pod, PodCertificateProjection, ServiceAccount,
+    ServiceAccountTokenProjection, VolumeProjection,
 };
 use api_types::{View, typed};
 use base64::Engine;
@@ -59,42 +60,68 @@ pub async fn fetch(context: &Context, pod: &Pod, source: &VolumeProjection) -> R
     }
 }
 
-async fn token(context: &Context, pod: &Pod, source: &ServiceAccountTokenProjection) -> Result<Credential> {
-    let answer = request_token(&context.client, pod, source.audience(), source.expiration_seconds()).await?;
-    let renew_in_s = RENEW_MAX_S.min(answer.spec().expiration_seconds().unwrap_or(0) * RENEW_AT_PERCENT / 100);
+async fn token(
+    context: &Context,
+    pod: &Pod,
+    source: &ServiceAccountTokenProjection,
+) -> Result<Credential> {
+    let answer =
+        request_token(&context.client, pod, source.audience(), source.expiration_seconds()).await?;
+    let renew_in_s =
+        RENEW_MAX_S.min(answer.spec().expiration_seconds().unwrap_or(0) * RENEW_AT_PERCENT / 100);
     let files = vec![(source.path().to_owned(), answer.status().token().to_owned())];
     Ok(Credential::new(files, now_us() + renew_in_s * 1_000_000))
 }
 
-async fn trust_bundle(context: &Context, source: &ClusterTrustBundleProjection) -> Result<Credential> {
-    let list =
-        ClusterTrustBundleList::from_json(context.client.get(&format!("{CERTIFICATES}/clustertrustbundles")).await?);
+async fn trust_bundle(
+    context: &Context,
+    source: &ClusterTrustBundleProjection,
+) -> Result<Credential> {
+    let list = ClusterTrustBundleList::from_json(
+        context.client.get(&format!("{CERTIFICATES}/clustertrustbundles")).await?,
+    );
     let selector = Selector::from_object(source.label_selector().json());
-    let chosen = list.items().iter().filter(|bundle| match source.text(ClusterTrustBundleProjection::NAME) {
-        Some(name) => bundle.metadata().name() == name,
-        None => {
-            bundle.spec().signer_name() == source.signer_name()
-                && selector.matches_json(bundle.metadata().labels().json())
+    let chosen = list.items().iter().filter(|bundle| {
+        match source.text(ClusterTrustBundleProjection::NAME) {
+            Some(name) => bundle.metadata().name() == name,
+            None => {
+                bundle.spec().signer_name() == source.signer_name()
+                    && selector.matches_json(bundle.metadata().labels().json())
+            }
         }
     });
-    let blocks = chosen.flat_map(|bundle| bundle.spec().trust_bundle().split_inclusive("-----END CERTIFICATE-----"));
-    let anchors: std::collections::BTreeSet<_> =
-        blocks.filter_map(|block| Some(format!("{}\n", &block[block.find("-----BEGIN")?..]))).collect();
-    ensure!(!anchors.is_empty() || source.optional() == Some(true), "no ClusterTrustBundle matches {}", source.json());
+    let blocks = chosen.flat_map(|bundle| {
+        bundle.spec().trust_bundle().split_inclusive("-----END CERTIFICATE-----")
+    });
+    let anchors: std::collections::BTreeSet<_> = blocks
+        .filter_map(|block| Some(format!("{}\n", &block[block.find("-----BEGIN")?..])))
+        .collect();
+    ensure!(
+        !anchors.is_empty() || source.optional() == Some(true),
+        "no ClusterTrustBundle matches {}",
+        source.json()
+    );
     let files = vec![(source.path().to_owned(), anchors.into_iter().collect())];
     Ok(Credential::new(files, now_us() + BUNDLE_REFRESH_US))
 }
 
-async fn certificate(context: &Context, pod: &Pod, source: &PodCertificateProjection) -> Result<Credential> {
+async fn certificate(
+    context: &Context,
+    pod: &Pod,
+    source: &PodCertificateProjection,
+) -> Result<Credential> {
     let key = rcgen::KeyPair::generate_for(match source.key_type() {
         "ECDSAP256" => &rcgen::PKCS_ECDSA_P256_SHA256,
         "ECDSAP384" => &rcgen::PKCS_ECDSA_P384_SHA384,
         "ED25519" => &rcgen::PKCS_ED25519,
-        other => bail!("the key type {other} is not supported: use ECDSAP256, ECDSAP384 or ED25519"),
+        other => {
+            bail!("the key type {other} is not supported: use ECDSAP256, ECDSAP384 or ED25519")
+        }
     })?;
     let mut stub = rcgen::CertificateParams::default();
     stub.distinguished_name = rcgen::DistinguishedName::new();
-    let (account, node) = (ServiceAccount::from_json(context.client.get(&account_path(pod)).await?), context.node());
+    let (account, node) =
+        (ServiceAccount::from_json(context.client.get(&account_path(pod)).await?), context.node());
     let spec = typed!(PodCertificateRequestSpec {
         signer_name: source.signer_name(),
         pod_name: pod.metadata().name(),
@@ -114,14 +141,21 @@ async fn certificate(context: &Context, pod: &Pod, source: &PodCertificateProjec
         (PodCertificateProjection::KEY_PATH, key),
         (PodCertificateProjection::CERTIFICATE_CHAIN_PATH, chain),
     ];
-    let files =
-        parts.into_iter().filter_map(|(field, content)| Some((source.text(field)?.to_owned(), content))).collect();
+    let files = parts
+        .into_iter()
+        .filter_map(|(field, content)| Some((source.text(field)?.to_owned(), content)))
+        .collect();
     Ok(Credential::new(files, status.begin_refresh_at().us().unwrap_or(0)))
 }
 
 /// Creates a PodCertificateRequest, and returns its status once it is issued.
-async fn signed(context: &Context, pod: &Pod, spec: PodCertificateRequestSpec) -> Result<PodCertificateRequestStatus> {
-    let path = format!("{CERTIFICATES}/namespaces/{}/podcertificaterequests", pod.metadata().namespace());
+async fn signed(
+    context: &Context,
+    pod: &Pod,
+    spec: PodCertificateRequestSpec,
+) -> Result<PodCertificateRequestStatus> {
+    let path =
+        format!("{CERTIFICATES}/namespaces/{}/podcertificaterequests", pod.metadata().namespace());
     let request = typed!(PodCertificateRequest {
         api_version: "certificates.k8s.io/v1",
         kind: "PodCertificateRequest",
@@ -131,8 +165,10 @@ async fn signed(context: &Context, pod: &Pod, spec: PodCertificateRequestSpec) -
         },
         spec,
     });
-    let created = PodCertificateRequest::from_json(context.client.create(&path, request.json()).await?);
-    let selector = format!("spec.nodeName%3D{},metadata.name%3D{}", context.name, created.metadata().name());
+    let created =
+        PodCertificateRequest::from_json(context.client.create(&path, request.json()).await?);
+    let selector =
+        format!("spec.nodeName%3D{},metadata.name%3D{}", context.name, created.metadata().name());
     let mut versions = Reflector::new(&context.client, format!("{path}?fieldSelector={selector}"));
     loop {
         let status = PodCertificateRequest::of(&single(versions.next().await)).status().clone();

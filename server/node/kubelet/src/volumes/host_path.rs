@@ -11,12 +11,17 @@ use crate::host::files;
 
 /// Makes the path where its type asks for that, and checks the type.
 pub fn prepare(source: &HostPathVolumeSource, local_volumes: &Path) -> Result<PathBuf> {
-    let (path, text) = (Path::new(source.path()), source.text(HostPathVolumeSource::TYPE).unwrap_or_default());
+    let (path, text) =
+        (Path::new(source.path()), source.text(HostPathVolumeSource::TYPE).unwrap_or_default());
     let (fits, noun): (fn(&std::fs::FileType) -> bool, _) = match HostPathType::parse(text) {
         // Not even a stat: the path may lie on a mount that hangs.
         Some(HostPathType::Unset) => return Ok(path.to_owned()),
-        Some(HostPathType::Directory | HostPathType::DirectoryOrCreate) => (std::fs::FileType::is_dir, "directory"),
-        Some(HostPathType::File | HostPathType::FileOrCreate) => (std::fs::FileType::is_file, "file"),
+        Some(HostPathType::Directory | HostPathType::DirectoryOrCreate) => {
+            (std::fs::FileType::is_dir, "directory")
+        }
+        Some(HostPathType::File | HostPathType::FileOrCreate) => {
+            (std::fs::FileType::is_file, "file")
+        }
         Some(HostPathType::Socket) => (FileTypeExt::is_socket, "socket file"),
         Some(HostPathType::CharDevice) => (FileTypeExt::is_char_device, "character device"),
         Some(HostPathType::BlockDevice) => (FileTypeExt::is_block_device, "block device"),
@@ -53,7 +58,9 @@ mod tests {
         assert_eq!(check(json!({"path": missing})).unwrap(), Path::new(missing));
         assert_eq!(check(json!({"path": missing, "type": ""})).unwrap(), Path::new(missing));
         assert_eq!(check(json!({"path": "/", "type": "Directory"})).unwrap(), Path::new("/"));
-        for (kind, expected) in [("File", "/ is not a file"), ("Folder", "\"Folder\" is not a known type")] {
+        for (kind, expected) in
+            [("File", "/ is not a file"), ("Folder", "\"Folder\" is not a known type")]
+        {
             let error = check(json!({"path": "/", "type": kind})).unwrap_err();
             assert_eq!(error.to_string(), format!("hostPath type check failed: {expected}"));
         }

@@ -15,8 +15,13 @@ pub async fn mount(flags: &Flags, image_id: &str, dirs: &PodDirs, name: &str) ->
         fs::create_dir_all(&path)?;
         program::run(program::ctr(flags).args(["images", "mount", image_id]).arg(&path)).await?;
         // The view's lease ends after a day. As a root of containerd's garbage collector it lives as long as the pod.
-        program::run(program::ctr(flags).args(["snapshots", "label"]).arg(&path).arg("containerd.io/gc.root=pod"))
-            .await?;
+        program::run(
+            program::ctr(flags)
+                .args(["snapshots", "label"])
+                .arg(&path)
+                .arg("containerd.io/gc.root=pod"),
+        )
+        .await?;
     }
     Ok(Volume { path, read_only: true, relabel: false })
 }

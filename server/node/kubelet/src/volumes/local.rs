@@ -35,7 +35,8 @@ pub async fn mount(
         ensure!(!read_only, "cannot mount unformatted disk {} read-only", origin.display());
         format(origin, kind.unwrap_or("ext4")).await?;
     }
-    mounts::mount(kind.unwrap_or("auto"), origin, target, &mounts::options("defaults", options)).await
+    mounts::mount(kind.unwrap_or("auto"), origin, target, &mounts::options("defaults", options))
+        .await
 }
 
 /// Gives the file system that is mounted at `path` the size of its disk. A folder and a raw disk need nothing.
@@ -47,7 +48,10 @@ pub async fn grow(source: &LocalVolumeSource, path: &Path) -> Result<()> {
     match content(disk).await?.unwrap_or_default().as_str() {
         "ext3" | "ext4" => program::run(Command::new("resize2fs").arg(disk)).await,
         "xfs" => program::run(Command::new("xfs_growfs").arg("-d").arg(path)).await,
-        "btrfs" => program::run(Command::new("btrfs").args(["filesystem", "resize", "max"]).arg(path)).await,
+        "btrfs" => {
+            program::run(Command::new("btrfs").args(["filesystem", "resize", "max"]).arg(path))
+                .await
+        }
         other => bail!("cannot expand a file system of type {other:?}"),
     }
 }
@@ -63,12 +67,19 @@ async fn content(disk: &Path) -> Result<Option<String>> {
     let read = tokio::task::spawn_blocking(move || File::open(path)?.read_exact(&mut [0])).await?;
     read.with_context(|| format!("reading {}", disk.display()))?;
     let mut blkid = Command::new("blkid");
-    blkid.args(["-p", "-s", "TYPE", "-s", "PTTYPE", "-o", "value", "--"]).arg(disk).kill_on_drop(true);
+    blkid
+        .args(["-p", "-s", "TYPE", "-s", "PTTYPE", "-o", "value", "--"])
+        .arg(disk)
+        .kill_on_drop(true);
     let output = blkid.output().await.context("running blkid")?;
     if output.status.code() == Some(BLKID_NOTHING_FOUND) && output.stderr.is_empty() {
         return Ok(None);
     }
-    ensure!(output.status.success(), "blkid failed: {}", String::from_utf8_lossy(&output.stderr).trim());
+    ensure!(
+        output.status.success(),
+        "blkid failed: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
     Ok(Some(String::from_utf8_lossy(&output.stdout).lines().next().unwrap_or_default().to_owned()))
 }
 

@@ -56,11 +56,18 @@ impl ProvisionedVolume {
 /// The device and inode of a path, if it exists.
 async fn file_id(path: &Path) -> Result<Option<(u64, u64)>> {
     let path = path.to_owned();
-    Ok(tokio::task::spawn_blocking(move || path.metadata().ok().map(|found| (found.dev(), found.ino()))).await?)
+    Ok(tokio::task::spawn_blocking(move || {
+        path.metadata().ok().map(|found| (found.dev(), found.ino()))
+    })
+    .await?)
 }
 
 /// Creates the directory of a provisioned volume, unless it has existed before.
-pub async fn create_if_new(pod: &Pod, claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Result<()> {
+pub async fn create_if_new(
+    pod: &Pod,
+    claim: &PersistentVolumeClaim,
+    volume: &PersistentVolume,
+) -> Result<()> {
     if let Some(path) = directory(volume)
         && is_new(pod, claim, volume)
     {
@@ -102,7 +109,8 @@ mod tests {
 
     #[test]
     fn only_a_volumes_first_pod_gets_a_new_directory() {
-        let claim = json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "a"}}});
+        let claim =
+            json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "a"}}});
         let check = |annotations: Value, pod_year: u32, container_id: &str| {
             let volume = json!({"metadata": {"annotations": annotations, "creationTimestamp": "2026-01-01T00:00:00Z"}});
             let pod = json!({

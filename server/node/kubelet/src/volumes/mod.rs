@@ -23,8 +23,8 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, bail, ensure};
 use api_types::View;
 use api_types::core::{
-    PersistentVolume, PersistentVolumeAccessMode, PersistentVolumeClaim, PersistentVolumeClaimPhase,
-    PersistentVolumeMode, Pod, Volume as VolumeSpec,
+    PersistentVolume, PersistentVolumeAccessMode, PersistentVolumeClaim,
+    PersistentVolumeClaimPhase, PersistentVolumeMode, Pod, Volume as VolumeSpec,
 };
 use server_pod_planner::policy::eviction::size_limit;
 use server_pod_planner::spec::limits::{Limits, pod_requests};
@@ -78,8 +78,14 @@ impl Volumes {
         Ok(())
     }
 
-    async fn add(&mut self, context: &Arc<Context>, handle: &Arc<PodHandle>, source: &VolumeSpec) -> Result<Volume> {
-        let (begun, persistent) = (Instant::now(), bound_volume(context, &handle.pod(), source).await?);
+    async fn add(
+        &mut self,
+        context: &Arc<Context>,
+        handle: &Arc<PodHandle>,
+        source: &VolumeSpec,
+    ) -> Result<Volume> {
+        let (begun, persistent) =
+            (Instant::now(), bound_volume(context, &handle.pod(), source).await?);
         let plugin = plugin_name(source, persistent.as_ref());
         let note = |is_set_up| {
             let plugin = VolumePlugin { name: plugin.clone(), is_set_up };
@@ -127,12 +133,19 @@ impl Volumes {
     ) -> Result<Volume> {
         let pod = &handle.pod();
         let (dirs, name) = (context.dirs(pod), volume.name());
-        let source = persistent.as_ref().map_or_else(|| inline_source(volume), |persistent| persistent.spec().clone());
-        let folder_name = persistent.as_ref().map_or(name, |persistent| persistent.metadata().name());
-        let place = |plugin| dirs.adopted_volume(name).unwrap_or_else(|| dirs.volume(plugin, folder_name));
-        let read_only =
-            [volume.persistent_volume_claim().read_only(), source.nfs().read_only(), source.csi().read_only()]
-                .contains(&Some(true));
+        let source = persistent
+            .as_ref()
+            .map_or_else(|| inline_source(volume), |persistent| persistent.spec().clone());
+        let folder_name =
+            persistent.as_ref().map_or(name, |persistent| persistent.metadata().name());
+        let place =
+            |plugin| dirs.adopted_volume(name).unwrap_or_else(|| dirs.volume(plugin, folder_name));
+        let read_only = [
+            volume.persistent_volume_claim().read_only(),
+            source.nfs().read_only(),
+            source.csi().read_only(),
+        ]
+        .contains(&Some(true));
         let options = persistent.as_ref().map(mount_options).unwrap_or_default();
         let (path, takes_fs_group, relabel) = if volume.empty_dir().is_present() {
             empty_dir(pod, volume, &place("empty-dir")).await?;
@@ -147,8 +160,14 @@ impl Volumes {
             (path, false, is_local)
         } else if let Some(host_path) = source.host_path().present() {
             let (host_path, local_volumes) = (host_path.clone(), context.flags.local_volumes_dir());
-            (tokio::task::spawn_blocking(move || host_path::prepare(&host_path, &local_volumes)).await??, false, false)
-        } else if let Some(persistent) = persistent.as_ref().filter(|_| source.local().is_present()) {
+            (
+                tokio::task::spawn_blocking(move || host_path::prepare(&host_path, &local_volumes))
+                    .await??,
+                false,
+                false,
+            )
+        } else if let Some(persistent) = persistent.as_ref().filter(|_| source.local().is_present())
+        {
             let (origin, mut path) = (Path::new(source.local().path()), place("local-volume"));
             ensure!(origin.exists(), "path {origin:?} does not exist");
             if source.volume_mode() == Some(PersistentVolumeMode::Block) {
@@ -157,14 +176,20 @@ impl Volumes {
                 Box::pin(local::mount(context, source.local(), &path, &options, read_only)).await?;
             }
             if !read_only {
-                let expanding =
-                    csi::expansion::keep_local_expanded(context.clone(), pod.clone(), persistent.clone(), path.clone());
+                let expanding = csi::expansion::keep_local_expanded(
+                    context.clone(),
+                    pod.clone(),
+                    persistent.clone(),
+                    path.clone(),
+                );
                 self.refreshers.spawn(expanding.in_current_span());
             }
             // A pod that runs keeps the access to its files.
             let is_shared = other_users(context, pod, volume).contains(&true);
             let present = path.metadata()?.gid();
-            if let Some(wanted) = ownership::fs_group(pod).filter(|wanted| is_shared && *wanted != present) {
+            if let Some(wanted) =
+                ownership::fs_group(pod).filter(|wanted| is_shared && *wanted != present)
+            {
                 let message = format!(
                     "The requested fsGroup is {wanted}, but the volume {folder_name} has GID {present}. The volume may not be shareable."
                 );
@@ -176,7 +201,9 @@ impl Volumes {
             mounts::mount("nfs", nfs_export(nfs), &place("nfs"), &options).await?;
             (place("nfs"), false, false)
         } else if source.csi().is_present() {
-            let published = Box::pin(csi::Published::set_up(context, handle, volume, persistent.as_ref())).await?;
+            let published =
+                Box::pin(csi::Published::set_up(context, handle, volume, persistent.as_ref()))
+                    .await?;
             let (path, takes_fs_group) = (published.path().to_owned(), published.takes_fs_group());
             self.refreshers.spawn(published.keep_fresh().in_current_span());
             let relabel = mounts::has_labels(&path);
@@ -192,15 +219,20 @@ impl Volumes {
 }
 
 /// A pod that `is_running` keeps its mounts and gets its tokens renewed, even if a directory is absent.
-pub async fn set_up(context: &Arc<Context>, handle: &Arc<PodHandle>, is_running: bool) -> Result<Volumes> {
+pub async fn set_up(
+    context: &Arc<Context>,
+    handle: &Arc<PodHandle>,
+    is_running: bool,
+) -> Result<Volumes> {
     let (pod, mut volumes) = (handle.pod(), Volumes::default());
     files::make_folder(&context.dirs(&pod).volumes(), 0o750)?;
     for source in needed(&pod).collect::<Vec<_>>() {
         let name = source.name();
         let volume = Box::pin(volumes.add(context, handle, source)).await;
-        volumes
-            .by_name
-            .insert(name.to_owned(), volume.with_context(|| format!("MountVolume.SetUp failed for volume {name:?} "))?);
+        volumes.by_name.insert(
+            name.to_owned(),
+            volume.with_context(|| format!("MountVolume.SetUp failed for volume {name:?} "))?,
+        );
     }
     if !is_running {
         volumes.prepare_directories(context, &pod).await.context("MountVolume.SetUp failed")?;
@@ -224,12 +256,16 @@ fn projecting_plugin(volume: &VolumeSpec) -> &'static str {
         (VolumeSpec::SECRET.untyped(), "secret"),
         (VolumeSpec::DOWNWARD_API.untyped(), "downward-api"),
     ];
-    plugins.into_iter().find(|(field, _)| volume.has(*field)).map_or("projected", |(_, plugin)| plugin)
+    plugins
+        .into_iter()
+        .find(|(field, _)| volume.has(*field))
+        .map_or("projected", |(_, plugin)| plugin)
 }
 
 /// The plugin of a volume, as the kubelet's metrics name it.
 fn plugin_name(volume: &VolumeSpec, persistent: Option<&PersistentVolume>) -> String {
-    let source = persistent.map_or_else(|| inline_source(volume), |persistent| persistent.spec().clone());
+    let source =
+        persistent.map_or_else(|| inline_source(volume), |persistent| persistent.spec().clone());
     let plugins = [
         (Projection::of(volume).is_some(), projecting_plugin(volume)),
         (volume.empty_dir().is_present(), "empty-dir"),
@@ -245,14 +281,25 @@ fn plugin_name(volume: &VolumeSpec, persistent: Option<&PersistentVolume>) -> St
 }
 
 /// The PersistentVolume behind a volume that is a claim. A new one of the built-in provisioner gets its directory.
-async fn bound_volume(context: &Context, pod: &Pod, volume: &VolumeSpec) -> Result<Option<PersistentVolume>> {
+async fn bound_volume(
+    context: &Context,
+    pod: &Pod,
+    volume: &VolumeSpec,
+) -> Result<Option<PersistentVolume>> {
     let Some(name) = claim_name(pod, volume) else { return Ok(None) };
-    let claim = context.client.get(&path_beside(pod, &format!("persistentvolumeclaims/{name}"))).await?;
+    let claim =
+        context.client.get(&path_beside(pod, &format!("persistentvolumeclaims/{name}"))).await?;
     let claim = PersistentVolumeClaim::from_json(claim);
     let owned = claim.metadata().owner_references().iter().any(|owner| owner.uid() == uid(pod));
     ensure!(owned || !volume.ephemeral().is_present(), "PVC {name} was not created for this pod");
-    ensure!(claim.status().phase() == Some(PersistentVolumeClaimPhase::Bound), "PVC {name} is not bound");
-    let persistent = context.client.get(&format!("/api/v1/persistentvolumes/{}", claim.spec().volume_name())).await?;
+    ensure!(
+        claim.status().phase() == Some(PersistentVolumeClaimPhase::Bound),
+        "PVC {name} is not bound"
+    );
+    let persistent = context
+        .client
+        .get(&format!("/api/v1/persistentvolumes/{}", claim.spec().volume_name()))
+        .await?;
     let persistent = PersistentVolume::from_json(persistent);
     ensure!(
         persistent.spec().claim_ref().uid() == claim.metadata().uid(),
@@ -277,7 +324,8 @@ fn other_users(context: &Context, pod: &Pod, volume: &VolumeSpec) -> Vec<bool> {
             continue;
         }
         for volume in needed(&other).filter(|volume| claim_name(&other, volume) == claim) {
-            let noted = handle.volume_plugins.lock().get(volume.name()).map(|plugin| plugin.is_set_up);
+            let noted =
+                handle.volume_plugins.lock().get(volume.name()).map(|plugin| plugin.is_set_up);
             // An agent that has just started has no notes yet.
             found.extend(if has_run(&other) { Some(true) } else { noted });
         }
@@ -286,7 +334,12 @@ fn other_users(context: &Context, pod: &Pod, volume: &VolumeSpec) -> Vec<bool> {
 }
 
 /// Refuses a `ReadWriteOncePod` volume that another pod has. The scheduler sees to that only for the pods that it places.
-fn check_access_mode(context: &Context, pod: &Pod, volume: &VolumeSpec, persistent: &PersistentVolume) -> Result<()> {
+fn check_access_mode(
+    context: &Context,
+    pod: &Pod,
+    volume: &VolumeSpec,
+    persistent: &PersistentVolume,
+) -> Result<()> {
     let mut modes = persistent.spec().access_modes().iter();
     let is_exclusive = modes.any(|mode| mode == Some(PersistentVolumeAccessMode::ReadWriteOncePod));
     ensure!(
@@ -305,15 +358,22 @@ async fn empty_dir(pod: &Pod, volume: &VolumeSpec, path: &Path) -> Result<()> {
             mounts::mount_tmpfs(path, &format!("mode=1777,size={size}")).await
         }
         medium => {
-            let named =
-                medium.strip_prefix("HugePages").with_context(|| format!("unknown storage medium {medium:?}"))?;
+            let named = medium
+                .strip_prefix("HugePages")
+                .with_context(|| format!("unknown storage medium {medium:?}"))?;
             let requests = pod_requests(pod);
-            let size =
-                named.strip_prefix('-').or_else(|| requests.keys().find_map(|name| name.strip_prefix("hugepages-")));
+            let size = named
+                .strip_prefix('-')
+                .or_else(|| requests.keys().find_map(|name| name.strip_prefix("hugepages-")));
             let size = size.context("the pod requests no huge pages")?;
             ensure!(size.chars().all(char::is_alphanumeric), "unknown storage medium {medium:?}");
-            mounts::mount("hugetlbfs", "nodev", path, &format!("mode=0777,pagesize={}", size.trim_end_matches('i')))
-                .await
+            mounts::mount(
+                "hugetlbfs",
+                "nodev",
+                path,
+                &format!("mode=0777,pagesize={}", size.trim_end_matches('i')),
+            )
+            .await
         }
     }
 }

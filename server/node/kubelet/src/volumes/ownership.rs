@@ -26,12 +26,15 @@ pub fn fs_group(pod: &Pod) -> Option<u32> {
 /// containers have set.
 pub async fn apply_fs_group(pod: &Pod, path: &Path) -> Result<()> {
     let Some(group) = fs_group(pod) else { return Ok(()) };
-    let lazy = pod.spec().security_context().fs_group_change_policy() == Some(PodFSGroupChangePolicy::OnRootMismatch)
+    let lazy = pod.spec().security_context().fs_group_change_policy()
+        == Some(PodFSGroupChangePolicy::OnRootMismatch)
         || pod.status().phase() == Some(PodPhase::Running);
     let path = path.to_owned();
     let apply = move || {
         let root = path.metadata()?;
-        if !root.is_dir() || (lazy && root.gid() == group && root.mode() & FOLDER_BITS == FOLDER_BITS) {
+        if !root.is_dir()
+            || (lazy && root.gid() == group && root.mode() & FOLDER_BITS == FOLDER_BITS)
+        {
             return Ok(());
         }
         change(&path.canonicalize()?, group, 0)
@@ -41,8 +44,13 @@ pub async fn apply_fs_group(pod: &Pod, path: &Path) -> Result<()> {
 
 /// Works on open files, so that a container cannot lead it out of the volume by a link.
 fn change(path: &Path, group: u32, depth: usize) -> io::Result<()> {
-    let file = File::from(rustix::fs::open(path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?);
-    let (found, pinned) = (file.metadata()?, PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd())));
+    let file = File::from(rustix::fs::open(
+        path,
+        OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC,
+        Mode::empty(),
+    )?);
+    let (found, pinned) =
+        (file.metadata()?, PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd())));
     if found.is_symlink() {
         return Ok(chownat(&file, "", None, Some(Gid::from_raw(group)), AtFlags::EMPTY_PATH)?);
     }
@@ -50,7 +58,9 @@ fn change(path: &Path, group: u32, depth: usize) -> io::Result<()> {
         return Ok(());
     }
     if found.is_dir() {
-        files::list(&pinned).iter().try_for_each(|child| files::removed(change(child, group, depth + 1)))?;
+        files::list(&pinned)
+            .iter()
+            .try_for_each(|child| files::removed(change(child, group, depth + 1)))?;
     }
     chown(&pinned, None, Some(group))?;
     fs::set_permissions(

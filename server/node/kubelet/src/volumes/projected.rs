@@ -43,10 +43,14 @@ impl Writer {
         path: &Path,
     ) -> Result<Self> {
         let (pod, references) = (handle.pod(), projection.references());
-        let credentials: Vec<_> =
-            projection.credentials().map(|source| (source.clone(), Credential::default())).collect();
+        let credentials: Vec<_> = projection
+            .credentials()
+            .map(|source| (source.clone(), Credential::default()))
+            .collect();
         files::make_folder(path, 0o777)?;
-        if !credentials.is_empty() || references.iter().any(|reference| reference.kind == SourceKind::Secret) {
+        if !credentials.is_empty()
+            || references.iter().any(|reference| reference.kind == SourceKind::Secret)
+        {
             mounts::mount_tmpfs(path, "mode=1777").await?;
         }
         let mut writer = Self {
@@ -78,7 +82,8 @@ impl Writer {
             again_at_us = match written.unwrap_or_else(|panic| Err(panic.into())) {
                 Ok(()) => self.renew_at_us(),
                 Err(error) => {
-                    let message = format!("cannot update volume {:?}: {error:#}", files::name(&self.path));
+                    let message =
+                        format!("cannot update volume {:?}: {error:#}", files::name(&self.path));
                     self.context.events.warning(&self.pod.borrow(), "FailedMount", &message);
                     Some(now_us() + RETRY_US)
                 }
@@ -88,7 +93,9 @@ impl Writer {
 
     async fn write(&mut self) -> Result<()> {
         let pod = self.pod.borrow_and_update().clone();
-        for (source, credential) in self.credentials.iter_mut().filter(|(_, credential)| credential.is_due(now_us())) {
+        for (source, credential) in
+            self.credentials.iter_mut().filter(|(_, credential)| credential.is_due(now_us()))
+        {
             *credential = Box::pin(credentials::fetch(&self.context, &pod, source)).await?;
         }
         let credentials: Vec<_> =
@@ -100,11 +107,15 @@ impl Writer {
             host_ip: &self.context.address,
             allocatable: &self.context.allocatable(),
         };
-        let content = self.projection.files(&downward, &sources, &credentials).map_err(Error::msg)?;
+        let content =
+            self.projection.files(&downward, &sources, &credentials).map_err(Error::msg)?;
         atomic_writer::write(&self.path, &content, ownership::fs_group(&pod))
     }
 
     fn renew_at_us(&self) -> Option<i64> {
-        self.credentials.iter().map(|(_, credential)| credential.renew_at_us.max(now_us() + RETRY_US)).min()
+        self.credentials
+            .iter()
+            .map(|(_, credential)| credential.renew_at_us.max(now_us() + RETRY_US))
+            .min()
     }
 }

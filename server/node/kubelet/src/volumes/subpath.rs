@@ -18,9 +18,17 @@ const READ_MAX_BYTES: u64 = 1 << 20;
 fn open(volume: &Path, path: &Path) -> Result<File> {
     let volume = volume.canonicalize()?;
     let resolved = volume.join(path).canonicalize()?;
-    let within = Path::new(".").join(resolved.strip_prefix(&volume).ok().context("it leads outside of the volume")?);
+    let within = Path::new(".")
+        .join(resolved.strip_prefix(&volume).ok().context("it leads outside of the volume")?);
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
-    Ok(openat2(File::open(&volume)?, within, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve)?.into())
+    Ok(openat2(
+        File::open(&volume)?,
+        within,
+        OFlags::PATH | OFlags::CLOEXEC,
+        Mode::empty(),
+        resolve,
+    )?
+    .into())
 }
 
 /// A path that leads to an open file, whatever becomes of its name.
@@ -33,7 +41,10 @@ fn open_or_create(volume: &Path, path: &str) -> Result<File> {
     ensure!(volume.is_dir(), "the volume is not a directory");
     let (mut reached, mut walked) = (File::open(volume)?, PathBuf::new());
     for part in Path::new(path).components() {
-        ensure!(matches!(part, Component::Normal(_) | Component::CurDir), "it must be relative, and without '..'");
+        ensure!(
+            matches!(part, Component::Normal(_) | Component::CurDir),
+            "it must be relative, and without '..'"
+        );
         walked.push(part);
         let made = mkdirat(&reached, part.as_os_str(), Mode::RWXU).is_ok();
         reached = open(volume, &walked)?;
@@ -96,7 +107,8 @@ mod tests {
             assert_eq!(open_or_create(&volume, path).is_ok(), allowed, "{path}");
         }
         assert!(
-            ["a/c", "a/e", "a/f"].iter().all(|path| volume.join(path).is_dir()) && !folder.path().join("d").exists()
+            ["a/c", "a/e", "a/f"].iter().all(|path| volume.join(path).is_dir())
+                && !folder.path().join("d").exists()
         );
     }
 }

@@ -26,7 +26,9 @@ pub struct Call {
 
 impl Call {
     pub fn pod(&self) -> Name {
-        let argument = |name| self.args.split(';').find_map(|pair| pair.strip_prefix(name)).unwrap_or_default();
+        let argument = |name| {
+            self.args.split(';').find_map(|pair| pair.strip_prefix(name)).unwrap_or_default()
+        };
         Name::new(argument("K8S_POD_NAMESPACE="), argument("K8S_POD_NAME="))
     }
 
@@ -37,9 +39,13 @@ impl Call {
 
 fn host_port(mapping: &Value) -> Option<HostPort> {
     // containerd writes the names with capitals, and Go's plugins read any case.
-    let mapping: Value =
-        mapping.as_object()?.iter().map(|(name, value)| (name.to_lowercase(), value.clone())).collect();
-    let number = |name: &str| u16::try_from(mapping[name].as_u64()?).ok().filter(|number| *number != 0);
+    let mapping: Value = mapping
+        .as_object()?
+        .iter()
+        .map(|(name, value)| (name.to_lowercase(), value.clone()))
+        .collect();
+    let number =
+        |name: &str| u16::try_from(mapping[name].as_u64()?).ok().filter(|number| *number != 0);
     Some(HostPort {
         address: text(&mapping, "hostip").parse().ok(),
         protocol: Protocol::named(text(&mapping, "protocol")),

@@ -18,14 +18,18 @@ const PLUGIN: &str = "trireme";
 
 /// Plugins that others have chained to ours in its configuration stay.
 pub fn install((configurations, plugins): &(PathBuf, PathBuf)) -> Result<()> {
-    link_plugins(plugins).with_context(|| format!("installing the CNI plugin in {}", plugins.display()))?;
+    link_plugins(plugins)
+        .with_context(|| format!("installing the CNI plugin in {}", plugins.display()))?;
     let plugin = json!({"type": PLUGIN, "capabilities": {"portMappings": true}});
-    let read = |name| api_json::from_slice::<Value>(&fs::read(configurations.join(name)).ok()?).ok();
+    let read =
+        |name| api_json::from_slice::<Value>(&fs::read(configurations.join(name)).ok()?).ok();
     let earlier = read(CONFIGURATION).or_else(|| read(DISABLED)).unwrap_or_default();
-    let chained = items(&earlier, "plugins").iter().filter(|other| other["type"] != PLUGIN).cloned();
+    let chained =
+        items(&earlier, "plugins").iter().filter(|other| other["type"] != PLUGIN).cloned();
     let chain: Vec<Value> = [plugin].into_iter().chain(chained).collect();
     let list = json!({"cniVersion": VERSION, "name": "trireme", "plugins": chain});
-    fs::create_dir_all(configurations).with_context(|| format!("making {}", configurations.display()))?;
+    fs::create_dir_all(configurations)
+        .with_context(|| format!("making {}", configurations.display()))?;
     write_atomically(&configurations.join(CONFIGURATION), list.to_string().as_bytes())?;
     Ok(unless_missing(fs::remove_file(configurations.join(DISABLED)))?)
 }
@@ -48,10 +52,11 @@ pub fn remove(directories: &(PathBuf, PathBuf)) -> Result<()> {
 pub fn disable((configurations, plugins): &(PathBuf, PathBuf)) -> Result<()> {
     unless_missing(fs::rename(configurations.join(CONFIGURATION), configurations.join(DISABLED)))
         .with_context(|| format!("renaming {CONFIGURATION} in {}", configurations.display()))?;
-    let loopback =
-        Some(plugins.join("loopback")).filter(|file| file.read_link().is_ok_and(|to| to == Path::new(PLUGIN)));
+    let loopback = Some(plugins.join("loopback"))
+        .filter(|file| file.read_link().is_ok_and(|to| to == Path::new(PLUGIN)));
     for file in [plugins.join(PLUGIN)].into_iter().chain(loopback) {
-        unless_missing(fs::remove_file(&file)).with_context(|| format!("removing {}", file.display()))?;
+        unless_missing(fs::remove_file(&file))
+            .with_context(|| format!("removing {}", file.display()))?;
     }
     Ok(())
 }

@@ -23,24 +23,31 @@ pub fn run_if_called() -> Option<ExitCode> {
     let command = std::env::var("CNI_COMMAND").ok().filter(|_| std::env::args_os().len() == 1)?;
     let (output, code) = match run(command) {
         Ok(result) => (result, ExitCode::SUCCESS),
-        Err(error) => {
-            (json!({"cniVersion": VERSION, "code": TRY_AGAIN, "msg": format!("{error:#}")}), ExitCode::FAILURE)
-        }
+        Err(error) => (
+            json!({"cniVersion": VERSION, "code": TRY_AGAIN, "msg": format!("{error:#}")}),
+            ExitCode::FAILURE,
+        ),
     };
-    Some(if output.is_null() || writeln!(io::stdout(), "{output}").is_ok() { code } else { ExitCode::FAILURE })
+    Some(if output.is_null() || writeln!(io::stdout(), "{output}").is_ok() {
+        code
+    } else {
+        ExitCode::FAILURE
+    })
 }
 
 fn run(command: String) -> Result<Value> {
     if command == "VERSION" {
         return Ok(json!({"cniVersion": VERSION, "supportedVersions": [VERSION]}));
     }
-    let config: Value = api_json::from_str(&io::read_to_string(io::stdin())?).context("reading the configuration")?;
+    let config: Value = api_json::from_str(&io::read_to_string(io::stdin())?)
+        .context("reading the configuration")?;
     if config["type"] == "loopback" {
         // containerd insists on this plugin. The agent sets `lo` up together with the pod's link.
         return Ok(json!({"cniVersion": config["cniVersion"]}));
     }
     let variable = |name| std::env::var(name).unwrap_or_default();
-    let [container_id, netns, ifname, args] = ["CNI_CONTAINERID", "CNI_NETNS", "CNI_IFNAME", "CNI_ARGS"].map(variable);
+    let [container_id, netns, ifname, args] =
+        ["CNI_CONTAINERID", "CNI_NETNS", "CNI_IFNAME", "CNI_ARGS"].map(variable);
     ask_agent(&Call { command, container_id, netns: netns.into(), ifname, args, config })
 }
 
@@ -61,13 +68,16 @@ fn exchange(call: &Call) -> Result<Answer> {
             Ok(agent) => break agent,
             // The link goes with the sandbox's namespace, and the next agent notices that.
             Err(_) if call.command == "DEL" => return Ok(Ok(Value::Null)),
-            Err(error) if Instant::now() > deadline => return Err(error).context("the agent's network is not ready"),
+            Err(error) if Instant::now() > deadline => {
+                return Err(error).context("the agent's network is not ready");
+            }
             Err(_) => std::thread::sleep(CONNECT_PAUSE),
         }
     };
     agent.set_read_timeout(Some(PATIENCE))?;
     agent.write_all(&api_json::to_vec(call)?)?;
     agent.shutdown(Shutdown::Write)?;
-    let answer = io::read_to_string(agent).and_then(|text| Ok(api_json::from_str::<Answer>(&text)?));
+    let answer =
+        io::read_to_string(agent).and_then(|text| Ok(api_json::from_str::<Answer>(&text)?));
     answer.context("the agent has not answered")
 }

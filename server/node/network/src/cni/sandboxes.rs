@@ -43,7 +43,8 @@ impl Sandboxes {
 
     /// After an error the runtime detaches the sandbox.
     pub(super) async fn attach(&self, call: &Call) -> Result<Vec<IpAddr>> {
-        let namespace = File::open(&call.netns).with_context(|| format!("opening {}", call.netns.display()))?;
+        let namespace =
+            File::open(&call.netns).with_context(|| format!("opening {}", call.netns.display()))?;
         let (link, mut records) = (link_name(&call.container_id), self.records.lock().await);
         ensure!(!exists(&link), "the sandbox {} is attached already", call.container_id);
         let addresses = self.free_addresses(&mut records)?;
@@ -57,10 +58,13 @@ impl Sandboxes {
     }
 
     fn free_addresses(&self, Records { by_link, cursors }: &mut Records) -> Result<Vec<IpAddr>> {
-        let is_taken = |address| by_link.values().any(|attachment| attachment.addresses.contains(&address));
+        let is_taken =
+            |address| by_link.values().any(|attachment| attachment.addresses.contains(&address));
         let subnets = self.state.node.subnets.iter().zip(cursors);
         subnets
-            .map(|(it, cursor)| next_address(*it, cursor, is_taken).context(format!("{it} has no free address")))
+            .map(|(it, cursor)| {
+                next_address(*it, cursor, is_taken).context(format!("{it} has no free address"))
+            })
             .collect()
     }
 
@@ -78,14 +82,19 @@ impl Sandboxes {
     /// Connects the pods again whose route or neighbour another program has removed, or whose link it has set down.
     pub async fn repair(&self) -> Result<()> {
         let records = self.records.lock().await;
-        let (routes, neighbours) = (self.netlink.static_routes().await?, self.netlink.neighbours().await?);
+        let (routes, neighbours) =
+            (self.netlink.static_routes().await?, self.netlink.neighbours().await?);
         for (name, Attachment { addresses, .. }) in &records.by_link {
-            let (Ok(link), Some(mac)) = (if_nametoindex(name.as_str()), addresses.first().copied().map(mac_of)) else {
+            let (Ok(link), Some(mac)) =
+                (if_nametoindex(name.as_str()), addresses.first().copied().map(mac_of))
+            else {
                 continue;
             };
             for address in addresses.iter().copied() {
                 // An address of an earlier subnet may be another node's by now.
-                let Some(subnet) = self.state.node.subnets.iter().find(|subnet| subnet.contains(&address)) else {
+                let Some(subnet) =
+                    self.state.node.subnets.iter().find(|subnet| subnet.contains(&address))
+                else {
                     continue;
                 };
                 if routes.contains(&Route { to: address.into(), link, via: None })

@@ -19,12 +19,15 @@ use crate::run_dir;
 pub fn listen(sandboxes: Arc<Sandboxes>) -> Result<impl Future<Output = ()>> {
     let path = run_dir::path(run_dir::SOCKET);
     run_dir::unless_missing(std::fs::remove_file(&path))?;
-    let listener = UnixListener::bind(&path).with_context(|| format!("listening on {}", path.display()))?;
+    let listener =
+        UnixListener::bind(&path).with_context(|| format!("listening on {}", path.display()))?;
     Ok(async move {
         let mut calls = JoinSet::new();
         loop {
             match listener.accept().await {
-                Ok((plugin, _)) => drop(calls.spawn(contain_future(Part::Pod, serve(sandboxes.clone(), plugin)))),
+                Ok((plugin, _)) => {
+                    drop(calls.spawn(contain_future(Part::Pod, serve(sandboxes.clone(), plugin))))
+                }
                 Err(_) => tokio::time::sleep(PAUSE).await,
             }
             while calls.try_join_next().is_some() {}
@@ -35,7 +38,9 @@ pub fn listen(sandboxes: Arc<Sandboxes>) -> Result<impl Future<Output = ()>> {
 async fn serve(sandboxes: Arc<Sandboxes>, mut plugin: UnixStream) -> Result<()> {
     let mut call = Vec::new();
     plugin.read_to_end(&mut call).await?;
-    let answer: Answer = execute(&sandboxes, &api_json::from_slice(&call)?).await.map_err(|error| format!("{error:#}"));
+    let answer: Answer = execute(&sandboxes, &api_json::from_slice(&call)?)
+        .await
+        .map_err(|error| format!("{error:#}"));
     Ok(plugin.write_all(&api_json::to_vec(&answer)?).await?)
 }
 
@@ -50,8 +55,10 @@ async fn execute(sandboxes: &Sandboxes, call: &Call) -> Result<Value> {
 }
 
 fn result(call: &Call, addresses: &[IpAddr]) -> Value {
-    let ips: Vec<_> =
-        addresses.iter().map(|ip| json!({"address": IpNet::from(*ip).to_string(), "interface": 0})).collect();
+    let ips: Vec<_> = addresses
+        .iter()
+        .map(|ip| json!({"address": IpNet::from(*ip).to_string(), "interface": 0}))
+        .collect();
     let interface = json!({"name": call.ifname, "sandbox": call.netns.display().to_string()});
     // Chained plugins, such as `bandwidth`, look for the node's end.
     let outer = json!({"name": link_name(&call.container_id)});

@@ -44,8 +44,11 @@ impl TestPod {
             config: Value::Null,
         };
         let result = ask_agent(&call).map_err(io::Error::other)?;
-        let address: IpNet =
-            result["ips"][0]["address"].as_str().unwrap_or_default().parse().map_err(io::Error::other)?;
+        let address: IpNet = result["ips"][0]["address"]
+            .as_str()
+            .unwrap_or_default()
+            .parse()
+            .map_err(io::Error::other)?;
         Ok(Self { address: address.addr(), namespace, call })
     }
 
@@ -71,5 +74,6 @@ impl Drop for TestPod {
 
 /// A network namespace belongs to a thread.
 fn on_new_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
-    std::thread::scope(|scope| scope.spawn(work).join()).map_err(|_| io::Error::other("a thread has panicked"))?
+    std::thread::scope(|scope| scope.spawn(work).join())
+        .map_err(|_| io::Error::other("a thread has panicked"))?
 }

@@ -31,7 +31,12 @@ pub struct Veth<'a> {
 }
 
 impl Veth<'_> {
-    pub async fn create(&self, node: &Netlink, subnets: &[IpNet], attachment: &Attachment) -> Result<()> {
+    pub async fn create(
+        &self,
+        node: &Netlink,
+        subnets: &[IpNet],
+        attachment: &Attachment,
+    ) -> Result<()> {
         let pod_mac = mac_of(*attachment.addresses.first().context("the pod has no address")?);
         let pod = Netlink::open_in(self.namespace)?;
         self.add_pair(node, pod_mac).await?;
@@ -39,7 +44,8 @@ impl Veth<'_> {
         pod.set_up(LOOPBACK, None).await?;
         pod.set_up(inner, None).await?;
         for (subnet, address) in subnets.iter().zip(attachment.addresses.iter().copied()) {
-            let (router, everywhere) = (gateway(*subnet), IpNet::new(Family::of(address).unspecified(), 0)?);
+            let (router, everywhere) =
+                (gateway(*subnet), IpNet::new(Family::of(address).unspecified(), 0)?);
             pod.add_address(inner, address).await?;
             pod.neighbour(inner, router, NODE_MAC).execute().await?;
             pod.add_route(Route { to: everywhere, link: inner, via: Some(router) }).await?;
@@ -53,9 +59,15 @@ impl Veth<'_> {
 
     async fn add_pair(&self, node: &Netlink, pod_mac: Mac) -> Result<()> {
         let peer = LinkUnspec::new_with_name(self.inner).address(pod_mac.to_vec()).mtu(self.mtu);
-        let peer = InfoData::Veth(InfoVeth::Peer(peer.setns_by_fd(self.namespace.as_raw_fd()).build()));
-        let pair = LinkVeth::new(self.outer, self.inner).set_info_data(peer).address(NODE_MAC.to_vec()).mtu(self.mtu);
-        node.add_link(pair.up().build()).await.context("making a veth pair, which needs the kernel module veth")?;
+        let peer =
+            InfoData::Veth(InfoVeth::Peer(peer.setns_by_fd(self.namespace.as_raw_fd()).build()));
+        let pair = LinkVeth::new(self.outer, self.inner)
+            .set_info_data(peer)
+            .address(NODE_MAC.to_vec())
+            .mtu(self.mtu);
+        node.add_link(pair.up().build())
+            .await
+            .context("making a veth pair, which needs the kernel module veth")?;
         // A pod is no router. The setting is missing in a kernel without IPv6.
         let _ = sysctl::write(&format!("ipv6/conf/{}/accept_ra", self.outer), "0");
         Ok(())
@@ -63,7 +75,13 @@ impl Veth<'_> {
 }
 
 /// The node's side of one of a pod's addresses.
-pub async fn connect(node: &Netlink, link: u32, router: IpAddr, pod: IpAddr, pod_mac: Mac) -> Result<()> {
+pub async fn connect(
+    node: &Netlink,
+    link: u32,
+    router: IpAddr,
+    pod: IpAddr,
+    pod_mac: Mac,
+) -> Result<()> {
     node.add_address(link, router).await?;
     node.neighbour(link, pod, pod_mac).execute().await?;
     node.add_route(Route { to: pod.into(), link, via: None }).await

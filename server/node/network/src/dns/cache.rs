@@ -35,7 +35,12 @@ impl Cache {
     pub fn get(&self, key: &Key) -> Option<Message> {
         let entry = self.0.get(key).filter(|entry| entry.left_s() > 0)?;
         let mut response = Message::from_vec(&entry.response).ok()?;
-        for record in response.answers.iter_mut().chain(&mut response.authorities).chain(&mut response.additionals) {
+        for record in response
+            .answers
+            .iter_mut()
+            .chain(&mut response.authorities)
+            .chain(&mut response.additionals)
+        {
             record.ttl = entry.left_s();
         }
         Some(response)
@@ -43,11 +48,17 @@ impl Cache {
 
     pub fn insert(&mut self, key: Key, response: &Message) {
         let Some(ttl_s) = response.all_sections().map(lifetime_s).min() else { return };
-        let Some(bytes) = response.to_vec().ok().filter(|bytes| bytes.len() <= ENTRY_BYTES_MAX) else { return };
+        let Some(bytes) = response.to_vec().ok().filter(|bytes| bytes.len() <= ENTRY_BYTES_MAX)
+        else {
+            return;
+        };
         if self.0.len() >= ENTRIES_MAX {
             self.0.retain(|_, entry| entry.left_s() > 0 && rand::random());
         }
-        self.0.insert(key, Entry { response: bytes.into(), stored: Instant::now(), ttl_s: ttl_s.min(TTL_MAX_S) });
+        self.0.insert(
+            key,
+            Entry { response: bytes.into(), stored: Instant::now(), ttl_s: ttl_s.min(TTL_MAX_S) },
+        );
     }
 }
 

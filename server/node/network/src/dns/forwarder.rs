@@ -59,7 +59,9 @@ impl Drop for Place<'_> {
     fn drop(&mut self) {
         let mut in_flight = self.0.lock();
         in_flight.free += 1;
-        if let Some(others) = in_flight.by_domain.remove(&self.1).map(|count| count - 1).filter(|others| *others > 0) {
+        if let Some(others) =
+            in_flight.by_domain.remove(&self.1).map(|count| count - 1).filter(|others| *others > 0)
+        {
             in_flight.by_domain.insert(self.1.clone(), others);
         }
     }
@@ -67,8 +69,13 @@ impl Drop for Place<'_> {
 
 impl Forwarder {
     pub fn new(upstreams: watch::Receiver<Upstreams>) -> Self {
-        let free = IN_FLIGHT_MAX.min(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / FILES_PER_QUESTION);
-        Self { upstreams, cache: Mutex::default(), in_flight: Mutex::new(InFlight { free, by_domain: HashMap::new() }) }
+        let free = IN_FLIGHT_MAX
+            .min(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / FILES_PER_QUESTION);
+        Self {
+            upstreams,
+            cache: Mutex::default(),
+            in_flight: Mutex::new(InFlight { free, by_domain: HashMap::new() }),
+        }
     }
 
     pub async fn answer(&self, query: &Query) -> Message {
@@ -77,13 +84,22 @@ impl Forwarder {
         if let Some(cached) = self.cache.lock().get(&key) {
             return cached;
         }
-        let response = self.ask_any(query, domain, &key.1).await.inspect(|it| self.cache.lock().insert(key, it));
+        let response = self
+            .ask_any(query, domain, &key.1)
+            .await
+            .inspect(|it| self.cache.lock().insert(key, it));
         response.unwrap_or_else(|| Message::error_msg(0, OpCode::Query, ResponseCode::ServFail))
     }
 
-    async fn ask_any(&self, query: &Query, domain: Name, servers: &[SocketAddr]) -> Option<Message> {
+    async fn ask_any(
+        &self,
+        query: &Query,
+        domain: Name,
+        servers: &[SocketAddr],
+    ) -> Option<Message> {
         let _place = self.place(domain).filter(|_| !servers.is_empty())?;
-        let attempts: Vec<_> = (0..).zip(servers).map(|(rank, server)| Box::pin(ask(query, *server, rank))).collect();
+        let attempts: Vec<_> =
+            (0..).zip(servers).map(|(rank, server)| Box::pin(ask(query, *server, rank))).collect();
         Some(timeout(ANSWER_LIMIT, select_ok(attempts)).await.ok()?.ok()?.0)
     }
 
@@ -111,7 +127,10 @@ async fn ask(query: &Query, server: SocketAddr, rank: u32) -> Result<Message> {
         // RFC 6891, 6.2.2.
         response = exchange(&mut request, server).await?;
     }
-    anyhow::ensure!(matches!(response.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain));
+    anyhow::ensure!(matches!(
+        response.metadata.response_code,
+        ResponseCode::NoError | ResponseCode::NXDomain
+    ));
     response.metadata.authoritative = false;
     Ok(response)
 }
@@ -149,7 +168,11 @@ async fn receive(socket: &UdpSocket, request: &Message) -> io::Result<Option<Mes
         // Servers send more than they were offered. The buffer exists only while it is read into.
         let read = || {
             let mut buffer = Vec::with_capacity(u16::MAX.into());
-            rustix::net::recv(socket, rustix::buffer::spare_capacity(&mut buffer), rustix::net::RecvFlags::empty())?;
+            rustix::net::recv(
+                socket,
+                rustix::buffer::spare_capacity(&mut buffer),
+                rustix::net::RecvFlags::empty(),
+            )?;
             Ok(buffer)
         };
         let datagram = socket.async_io(Interest::READABLE | Interest::ERROR, read).await?;
@@ -159,7 +182,9 @@ async fn receive(socket: &UdpSocket, request: &Message) -> io::Result<Option<Mes
         }
         match Message::from_vec(&datagram).ok().filter(|_| flags & TRUNCATED == 0) {
             // A server that does not understand a question may not repeat it.
-            Some(it) if it.queries != request.queries && !(it.queries.is_empty() && is_not_understood(&it)) => {}
+            Some(it)
+                if it.queries != request.queries
+                    && !(it.queries.is_empty() && is_not_understood(&it)) => {}
             response => return Ok(response),
         }
     }

@@ -31,17 +31,29 @@ use crate::state::State;
 /// A TCP client that is silent or does not read for so long is disconnected (RFC 7766, 6.2.3).
 const IDLE_LIMIT: Duration = Duration::from_secs(10);
 
-pub async fn start(state: &Arc<State>, options: &Options, sockets: &Sockets, tasks: &mut JoinSet<()>) -> Result<()> {
+pub async fn start(
+    state: &Arc<State>,
+    options: &Options,
+    sockets: &Sockets,
+    tasks: &mut JoinSet<()>,
+) -> Result<()> {
     let zone = Zone::new(&options.cluster_domain).context("--cluster-domain")?;
-    let resolver =
-        Arc::new(Resolver { state: state.clone(), zone, forwarder: Forwarder::new(upstreams::watch(options, tasks)) });
-    let addresses: Vec<_> = state.node.server_addresses().into_iter().map(|ip| SocketAddr::new(ip, DNS_PORT)).collect();
+    let resolver = Arc::new(Resolver {
+        state: state.clone(),
+        zone,
+        forwarder: Forwarder::new(upstreams::watch(options, tasks)),
+    });
+    let addresses: Vec<_> =
+        state.node.server_addresses().into_iter().map(|ip| SocketAddr::new(ip, DNS_PORT)).collect();
     sockets.retain(&addresses);
     for address in addresses {
-        let (socket, in_use) = sockets.bind(address).with_context(|| format!("listening on {address}"))?;
+        let (socket, in_use) =
+            sockets.bind(address).with_context(|| format!("listening on {address}"))?;
         tasks.spawn(serve_udp(resolver.clone(), Arc::new(socket), in_use));
         let resolver = resolver.clone();
-        tasks.spawn(listen::serve(listen::bind(address).await?, move |client| serve_tcp(resolver.clone(), client)));
+        tasks.spawn(listen::serve(listen::bind(address).await?, move |client| {
+            serve_tcp(resolver.clone(), client)
+        }));
     }
     Ok(())
 }
@@ -50,7 +62,9 @@ async fn serve_udp(resolver: Arc<Resolver>, socket: Arc<UdpSocket>, in_use: InUs
     let mut buffer = vec![0; DATAGRAM_BYTES.into()];
     loop {
         let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
-        let Ok(Some(request)) = contain(Part::Network, || parse(&buffer[..length])) else { continue };
+        let Ok(Some(request)) = contain(Part::Network, || parse(&buffer[..length])) else {
+            continue;
+        };
         let (resolver, socket) = (resolver.clone(), socket.clone());
         let in_use = in_use.clone();
         tokio::spawn(contain_future(Part::Network, async move {

@@ -33,7 +33,8 @@ impl Resolver {
         response.metadata.recursion_desired = request.metadata.recursion_desired;
         response.metadata.recursion_available = true;
         response.queries = request.queries.iter().take(1).cloned().collect();
-        response.edns = request.edns.as_ref().map(|_| Edns::new().set_max_payload(DATAGRAM_BYTES).clone());
+        response.edns =
+            request.edns.as_ref().map(|_| Edns::new().set_max_payload(DATAGRAM_BYTES).clone());
         response
     }
 
@@ -45,11 +46,15 @@ impl Resolver {
     }
 
     async fn resolve(&self, mut query: Query) -> Message {
-        let Some(mut response) = self.answer_from_zone(&query) else { return self.forwarder.answer(&query).await };
+        let Some(mut response) = self.answer_from_zone(&query) else {
+            return self.forwarder.answer(&query).await;
+        };
         // Pods' resolvers expect the server to follow aliases. An alias is an answer even when its target has none.
         for followed in 0..ALIASES_MAX {
             match response.answers.get(followed).map(|record| &record.data) {
-                Some(RData::CNAME(target)) if query.query_type != RecordType::CNAME => query.name = target.0.clone(),
+                Some(RData::CNAME(target)) if query.query_type != RecordType::CNAME => {
+                    query.name = target.0.clone()
+                }
                 _ => break,
             }
             let Some(own) = self.answer_from_zone(&query) else {

@@ -14,7 +14,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
-use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, Signal, kill_process, pidfd_getfd, pidfd_open};
+use rustix::process::{
+    Pid, PidfdFlags, PidfdGetfdFlags, Signal, kill_process, pidfd_getfd, pidfd_open,
+};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -44,7 +46,9 @@ impl Sockets {
             match holder.take() {
                 Ok(socket) => drop(sockets.open.lock().insert(holder.address, socket)),
                 Err(error) => {
-                    tracing::warn!("cannot take over the DNS socket, so waiting clients ask again: {error:#}")
+                    tracing::warn!(
+                        "cannot take over the DNS socket, so waiting clients ask again: {error:#}"
+                    )
                 }
             }
         }
@@ -103,8 +107,8 @@ impl Holder {
     /// Copies the socket, which needs Linux 5.6. The holder ends in any case, so that the port is free.
     fn take(&self) -> Result<UdpSocket> {
         let pid = Pid::from_raw(self.pid).context("invalid process id")?;
-        let socket =
-            pidfd_open(pid, PidfdFlags::empty()).and_then(|process| pidfd_getfd(process, 0, PidfdGetfdFlags::empty()));
+        let socket = pidfd_open(pid, PidfdFlags::empty())
+            .and_then(|process| pidfd_getfd(process, 0, PidfdGetfdFlags::empty()));
         let _ = kill_process(pid, Signal::KILL);
         Ok(socket?.into())
     }

@@ -15,7 +15,8 @@ use tokio::task::JoinSet;
 
 use crate::options::Options;
 
-const CONFIG_MAP: &str = "/api/v1/namespaces/kube-system/configmaps?fieldSelector=metadata.name%3Dkube-dns";
+const CONFIG_MAP: &str =
+    "/api/v1/namespaces/kube-system/configmaps?fieldSelector=metadata.name%3Dkube-dns";
 /// DHCP and VPNs rewrite `resolv.conf`, so it is read again after this.
 const REREAD_PERIOD: Duration = Duration::from_secs(10);
 
@@ -30,29 +31,40 @@ impl Upstreams {
         let domains = self.0.iter().filter(|(domain, _)| domain.zone_of(name));
         match domains.max_by_key(|(domain, _)| domain.num_labels()) {
             Some((domain, servers)) if !domain.is_root() => (domain.clone(), servers.clone()),
-            found => (name.trim_to(2), found.map(|(_, servers)| servers.clone()).unwrap_or_default()),
+            found => {
+                (name.trim_to(2), found.map(|(_, servers)| servers.clone()).unwrap_or_default())
+            }
         }
     }
 
     /// Reads `stubDomains` and `upstreamNameservers`, which hold JSON.
     fn from_config_map(data: &MapOf<String>) -> Result<Self> {
         let stubs = data.get("stubDomains").unwrap_or("{}");
-        let mut domains: BTreeMap<String, Vec<String>> = api_json::from_str(stubs).context("stubDomains")?;
+        let mut domains: BTreeMap<String, Vec<String>> =
+            api_json::from_str(stubs).context("stubDomains")?;
         if let Some(servers) = data.get("upstreamNameservers") {
-            domains.insert(".".to_owned(), api_json::from_str(servers).context("upstreamNameservers")?);
+            domains.insert(
+                ".".to_owned(),
+                api_json::from_str(servers).context("upstreamNameservers")?,
+            );
         }
         let mut upstreams = Self::default();
         for (domain, servers) in domains.into_iter().filter(|(_, servers)| !servers.is_empty()) {
-            let servers = servers.iter().map(|it| server(it).with_context(|| format!("{it:?} is not IP or IP:PORT")));
-            upstreams
-                .0
-                .insert(Name::from_ascii(domain)?.append_domain(&Name::root())?, servers.collect::<Result<_>>()?);
+            let servers = servers
+                .iter()
+                .map(|it| server(it).with_context(|| format!("{it:?} is not IP or IP:PORT")));
+            upstreams.0.insert(
+                Name::from_ascii(domain)?.append_domain(&Name::root())?,
+                servers.collect::<Result<_>>()?,
+            );
         }
         Ok(upstreams)
     }
 
     fn or_machine(mut self, resolv_conf: &str) -> Self {
-        let servers = resolv_conf.lines().filter_map(|line| line.strip_prefix("nameserver")?.split_whitespace().next());
+        let servers = resolv_conf
+            .lines()
+            .filter_map(|line| line.strip_prefix("nameserver")?.split_whitespace().next());
         self.0.entry(Name::root()).or_insert(servers.filter_map(server).collect());
         self
     }
@@ -63,13 +75,16 @@ fn server(text: &str) -> Option<SocketAddr> {
 }
 
 pub fn watch(options: &Options, tasks: &mut JoinSet<()>) -> watch::Receiver<Upstreams> {
-    let (mut config_map, resolv_conf) = (Reflector::new(&options.client, CONFIG_MAP), options.resolv_conf.clone());
+    let (mut config_map, resolv_conf) =
+        (Reflector::new(&options.client, CONFIG_MAP), options.resolv_conf.clone());
     let (sender, receiver) = watch::channel(Upstreams::default());
     tasks.spawn(async move {
         let mut configured = Upstreams::default();
         loop {
             sender.send_replace(
-                configured.clone().or_machine(&std::fs::read_to_string(&resolv_conf).unwrap_or_default()),
+                configured
+                    .clone()
+                    .or_machine(&std::fs::read_to_string(&resolv_conf).unwrap_or_default()),
             );
             let object = match tokio::time::timeout(REREAD_PERIOD, config_map.next()).await {
                 Ok(Change::Replaced(mut all)) => all.pop().unwrap_or_default(),
@@ -79,7 +94,9 @@ pub fn watch(options: &Options, tasks: &mut JoinSet<()>) -> watch::Receiver<Upst
             };
             match Upstreams::from_config_map(ConfigMap::of(&object).data()) {
                 Ok(new) => configured = new,
-                Err(error) => tracing::warn!("a change of the ConfigMap kube-dns is ignored: {error:#}"),
+                Err(error) => {
+                    tracing::warn!("a change of the ConfigMap kube-dns is ignored: {error:#}")
+                }
             }
         }
     });

@@ -35,8 +35,9 @@ pub struct ArpSocket {
 impl ArpSocket {
     pub fn open(link: &str) -> Result<Self> {
         let mut addresses = getifaddrs()?.filter(|address| address.interface_name == link);
-        let address =
-            addresses.find_map(|it| it.address?.as_link_addr().copied()).context("the link is not Ethernet")?;
+        let address = addresses
+            .find_map(|it| it.address?.as_link_addr().copied())
+            .context("the link is not Ethernet")?;
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let socket = socket_with(AddressFamily::PACKET, SocketType::RAW, flags, Some(eth::ARP))
             .context("opening a packet socket, which needs CAP_NET_RAW")?;
@@ -69,7 +70,8 @@ impl ArpSocket {
     async fn receive(&self) -> io::Result<([u8; 2], Request)> {
         loop {
             let mut frame = [0; FRAME_BYTES];
-            let read = |socket: &OwnedFd| Ok(recv(socket.as_raw_fd(), &mut frame, MsgFlags::empty())?);
+            let read =
+                |socket: &OwnedFd| Ok(recv(socket.as_raw_fd(), &mut frame, MsgFlags::empty())?);
             let length = self.socket.async_io(Interest::READABLE, read).await?;
             if let Some(packet) = parse(&frame[..length]) {
                 return Ok(packet);
@@ -91,8 +93,23 @@ impl ArpSocket {
         self.send(REQUEST, address, (BROADCAST, address))
     }
 
-    fn send(&self, operation: [u8; 2], own: Ipv4Addr, (mac, ip): (Mac, Ipv4Addr)) -> io::Result<()> {
-        let frame = [&mac[..], &self.mac, &PREAMBLE, &operation, &self.mac, &own.octets(), &mac, &ip.octets()].concat();
+    fn send(
+        &self,
+        operation: [u8; 2],
+        own: Ipv4Addr,
+        (mac, ip): (Mac, Ipv4Addr),
+    ) -> io::Result<()> {
+        let frame = [
+            &mac[..],
+            &self.mac,
+            &PREAMBLE,
+            &operation,
+            &self.mac,
+            &own.octets(),
+            &mac,
+            &ip.octets(),
+        ]
+        .concat();
         Ok(send(self.socket.as_raw_fd(), &frame, MsgFlags::empty()).map(drop)?)
     }
 }

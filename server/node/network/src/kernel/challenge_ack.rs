@@ -6,7 +6,9 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
-use rustix::net::{AddressFamily, SendFlags, SocketFlags, SocketType, ipproto, sendto, socket_with};
+use rustix::net::{
+    AddressFamily, SendFlags, SocketFlags, SocketType, ipproto, sendto, socket_with,
+};
 
 use super::conntrack::{Connection, TCP};
 
@@ -19,9 +21,15 @@ const HOP_LIMIT: u8 = 64;
 
 /// Sends the client a SYN from its frontend. The connection tracker must have forgotten the connection.
 pub fn provoke(connection: Connection) -> io::Result<()> {
-    let family = if connection.client.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let family =
+        if connection.client.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let socket = socket_with(family, SocketType::RAW, SocketFlags::CLOEXEC, Some(ipproto::RAW))?;
-    sendto(socket, &packet(connection), SendFlags::DONTWAIT, &SocketAddr::new(connection.client.ip(), 0))?;
+    sendto(
+        socket,
+        &packet(connection),
+        SendFlags::DONTWAIT,
+        &SocketAddr::new(connection.client.ip(), 0),
+    )?;
     Ok(())
 }
 

@@ -15,7 +15,9 @@ use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use server_rule_planner::{Translation, UdpFrontend, is_translated};
 
-use super::framing::{SUBSYSTEM_HEADER, attribute, decode_address, encode_attribute, messages, request};
+use super::framing::{
+    SUBSYSTEM_HEADER, attribute, decode_address, encode_attribute, messages, request,
+};
 
 const GET: u16 = 0x101;
 const DELETE: u16 = 0x102;
@@ -44,7 +46,8 @@ const REPLY_SOURCE: End = End { tuple: 2, v4: 1, v6: 3, port: 2 };
 /// Deletes the flows to these frontends that lead elsewhere than to a serving endpoint. Of equal frontends the last one counts.
 /// When they `are_all`, the flows that earlier rules have translated for other frontends go too.
 pub fn delete_stale(frontends: &[UdpFrontend], are_all: bool) -> io::Result<()> {
-    let serving: HashMap<_, _> = frontends.iter().map(|frontend| (frontend.address, &frontend.serving)).collect();
+    let serving: HashMap<_, _> =
+        frontends.iter().map(|frontend| (frontend.address, &frontend.serving)).collect();
     let own = own_addresses()?;
     let is_stale = |flow: &[u8]| {
         if protocol(flow)? != UDP {
@@ -64,8 +67,8 @@ pub fn delete_stale(frontends: &[UdpFrontend], are_all: bool) -> io::Result<()> 
 pub fn delete_unanswered(retired: &BTreeSet<Translation>) -> io::Result<()> {
     let own = own_addresses()?;
     // From Linux 5.15 on, the kernel lists only the unanswered ones.
-    let filter =
-        [(STATUS, 0), (STATUS_MASK, SEEN_REPLY)].map(|(kind, value)| encode_attribute(kind, &value.to_be_bytes()));
+    let filter = [(STATUS, 0), (STATUS_MASK, SEEN_REPLY)]
+        .map(|(kind, value)| encode_attribute(kind, &value.to_be_bytes()));
     delete(&filter.concat(), |flow| {
         let is_unanswered = number(flow, STATUS)? & SEEN_REPLY == 0 && protocol(flow)? != UDP;
         let frontend = address(flow, &ORIGINAL_DESTINATION)?;
@@ -109,9 +112,13 @@ fn delete(filter: &[u8], mut is_stale: impl FnMut(&[u8]) -> Option<bool>) -> io:
         for (kind, body) in messages(&reader.recv_from_full()?.0) {
             match (kind, body.first_chunk()) {
                 (NLMSG_DONE, _) => return Ok(()),
-                (NLMSG_ERROR, Some(code)) => return Err(io::Error::from_raw_os_error(-i32::from_ne_bytes(*code))),
+                (NLMSG_ERROR, Some(code)) => {
+                    return Err(io::Error::from_raw_os_error(-i32::from_ne_bytes(*code)));
+                }
                 // A flow as it was listed names itself. The only refusal is that it has ended meanwhile.
-                _ if is_stale(body) == Some(true) => drop(writer.send(&request(DELETE, 0, body), 0)?),
+                _ if is_stale(body) == Some(true) => {
+                    drop(writer.send(&request(DELETE, 0, body), 0)?)
+                }
                 _ => {}
             }
         }
@@ -135,7 +142,8 @@ fn own_addresses() -> io::Result<HashSet<IpAddr>> {
 /// The frontend for all of the node's addresses, if the destination is one of them.
 fn as_node_port(destination: SocketAddr, own: &HashSet<IpAddr>) -> Option<SocketAddr> {
     let is_local = destination.ip().is_loopback() || own.contains(&destination.ip());
-    is_local.then(|| SocketAddr::new(Family::of(destination.ip()).unspecified(), destination.port()))
+    is_local
+        .then(|| SocketAddr::new(Family::of(destination.ip()).unspecified(), destination.port()))
 }
 
 fn protocol(flow: &[u8]) -> Option<u8> {
@@ -147,5 +155,8 @@ fn address(flow: &[u8], end: &End) -> Option<SocketAddr> {
     let tuple = attribute(flow.get(SUBSYSTEM_HEADER..)?, end.tuple)?;
     let (ip, transport) = (attribute(tuple, TUPLE_IP)?, attribute(tuple, TUPLE_PROTO)?);
     let address = decode_address(attribute(ip, end.v4).or_else(|| attribute(ip, end.v6))?)?;
-    Some(SocketAddr::new(address, u16::from_be_bytes(*attribute(transport, end.port)?.first_chunk()?)))
+    Some(SocketAddr::new(
+        address,
+        u16::from_be_bytes(*attribute(transport, end.port)?.first_chunk()?),
+    ))
 }

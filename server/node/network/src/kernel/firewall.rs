@@ -33,7 +33,9 @@ pub async fn set_rules(family: Family, tunnel: &str, wanted: bool) -> Result<()>
     let program = if family == Family::V4 { "iptables" } else { "ip6tables" };
     let has_docker = match iptables(program, "-S DOCKER-USER").await {
         // Docker as a snap has an iptables of its own.
-        Err(error) if error.kind() == ErrorKind::NotFound => return set_by_nft(family, tunnel, wanted).await,
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            return set_by_nft(family, tunnel, wanted).await;
+        }
         listed => listed?.status.success(),
     };
     let has_ufw = end_of_ufw_rules(program, "FORWARD").await?.is_some();
@@ -45,7 +47,8 @@ pub async fn set_rules(family: Family, tunnel: &str, wanted: bool) -> Result<()>
         set_rule(program, "FORWARD", &format!("-o {link}"), wanted).await?;
     }
     // Connections to a Service. A node port or load balancer may lead them to another node without the tunnel.
-    let translated = format!("-m connmark --mark {:#x}/0xfe000000", server_rule_planner::CLUSTER_SCOPE);
+    let translated =
+        format!("-m connmark --mark {:#x}/0xfe000000", server_rule_planner::CLUSTER_SCOPE);
     set_rule(program, "FORWARD", &translated, wanted).await?;
     if has_ufw {
         // Services that end on this machine, such as DNS and the API. Its other ports stay closed to pods.
@@ -95,35 +98,55 @@ pub async fn set_firewalld_zone(tunnel: &str, wanted: bool) -> Result<()> {
     // A reload keeps only the permanent configuration.
     for scope in [Some("--permanent"), None] {
         let mut command = Command::new(FIREWALL_CMD);
-        command.args(scope).arg("--zone=trusted").args(links.iter().map(|link| format!("--{verb}-interface={link}")));
+        command
+            .args(scope)
+            .arg("--zone=trusted")
+            .args(links.iter().map(|link| format!("--{verb}-interface={link}")));
         let done = command.stdin(Stdio::null()).kill_on_drop(true).output();
-        let done = tokio::time::timeout(FIREWALL_CMD_LIMIT, done).await.context("firewalld does not answer")??;
-        ensure!(done.status.success(), "firewall-cmd: {}", String::from_utf8_lossy(&done.stderr).trim());
+        let done = tokio::time::timeout(FIREWALL_CMD_LIMIT, done)
+            .await
+            .context("firewalld does not answer")??;
+        ensure!(
+            done.status.success(),
+            "firewall-cmd: {}",
+            String::from_utf8_lossy(&done.stderr).trim()
+        );
     }
     Ok(())
 }
 
 async fn iptables(program: &str, arguments: &str) -> io::Result<Output> {
     let mut command = Command::new(program);
-    command.args(["-w", LOCK_WAIT_S]).args(arguments.split(' ')).stdin(Stdio::null()).kill_on_drop(true).output().await
+    command
+        .args(["-w", LOCK_WAIT_S])
+        .args(arguments.split(' '))
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output()
+        .await
 }
 
 /// Writes only what iptables can read back: it refuses a table with any other rule, and Docker would fail.
 async fn set_by_nft(family: Family, tunnel: &str, wanted: bool) -> Result<()> {
     let ip = if family == Family::V4 { "ip" } else { "ip6" };
     let Ok(chain) = nft::list_chain(ip, "filter", "FORWARD").await else { return Ok(()) };
-    let own: Vec<_> = chain.lines().filter(|rule| rule.contains(&format!("comment \"{COMMENT}\""))).collect();
+    let own: Vec<_> =
+        chain.lines().filter(|rule| rule.contains(&format!("comment \"{COMMENT}\""))).collect();
     let mut script = String::new();
     if !wanted {
         let handles = own.iter().filter_map(|rule| rule.rsplit(' ').next());
-        script.extend(handles.map(|handle| format!("delete rule {ip} filter FORWARD handle {handle}\n")));
+        script.extend(
+            handles.map(|handle| format!("delete rule {ip} filter FORWARD handle {handle}\n")),
+        );
     } else if chain.contains("DOCKER-USER") {
         let links = [format!("{POD_LINK_PREFIX}*"), tunnel.to_owned()];
-        let tests = links.iter().flat_map(|link| [format!("iifname \"{link}\""), format!("oifname \"{link}\"")]);
+        let tests = links
+            .iter()
+            .flat_map(|link| [format!("iifname \"{link}\""), format!("oifname \"{link}\"")]);
         let missing = tests.filter(|test| !own.iter().any(|rule| rule.contains(test)));
-        script.extend(
-            missing.map(|test| format!("add rule {ip} filter FORWARD {test} counter accept comment \"{COMMENT}\"\n")),
-        );
+        script.extend(missing.map(|test| {
+            format!("add rule {ip} filter FORWARD {test} counter accept comment \"{COMMENT}\"\n")
+        }));
     }
     nft::apply(&script).await
 }

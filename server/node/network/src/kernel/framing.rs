@@ -15,7 +15,8 @@ const ATTRIBUTE_HEADER: usize = 4;
 pub fn messages(mut rest: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     std::iter::from_fn(move || {
         let length = u32::from_ne_bytes(*rest.first_chunk()?) as usize;
-        let message = (u16::from_ne_bytes(*rest[4..].first_chunk()?), rest.get(NETLINK_HEADER..length)?);
+        let message =
+            (u16::from_ne_bytes(*rest[4..].first_chunk()?), rest.get(NETLINK_HEADER..length)?);
         rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
         Some(message)
     })
@@ -35,17 +36,28 @@ pub fn attribute(all: &[u8], kind: u16) -> Option<&[u8]> {
 
 /// An IPv4 or IPv6 address, by its length.
 pub fn decode_address(bytes: &[u8]) -> Option<IpAddr> {
-    <[u8; 4]>::try_from(bytes).map(IpAddr::from).or(<[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
+    <[u8; 4]>::try_from(bytes)
+        .map(IpAddr::from)
+        .or(<[u8; 16]>::try_from(bytes).map(IpAddr::from))
+        .ok()
 }
 
 pub fn encode_attribute(kind: u16, value: &[u8]) -> Vec<u8> {
-    let mut bytes = [&((ATTRIBUTE_HEADER + value.len()) as u16).to_ne_bytes()[..], &kind.to_ne_bytes(), value].concat();
+    let mut bytes =
+        [&((ATTRIBUTE_HEADER + value.len()) as u16).to_ne_bytes()[..], &kind.to_ne_bytes(), value]
+            .concat();
     bytes.resize(bytes.len().next_multiple_of(4), 0);
     bytes
 }
 
 pub fn request(kind: u16, flags: u16, body: &[u8]) -> Vec<u8> {
     let (length, sequence_and_port) = ((NETLINK_HEADER + body.len()) as u32, [0; 8]);
-    [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &(flags | NLM_F_REQUEST).to_ne_bytes(), &sequence_and_port, body]
-        .concat()
+    [
+        &length.to_ne_bytes()[..],
+        &kind.to_ne_bytes(),
+        &(flags | NLM_F_REQUEST).to_ne_bytes(),
+        &sequence_and_port,
+        body,
+    ]
+    .concat()
 }

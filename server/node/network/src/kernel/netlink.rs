@@ -16,7 +16,9 @@ use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 use rtnetlink::packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState,
 };
-use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteScope};
+use rtnetlink::packet_route::route::{
+    RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteScope,
+};
 use rtnetlink::{Error, Handle, LinkUnspec, NeighbourAddRequest, RouteMessageBuilder};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -87,7 +89,8 @@ pub struct Netlink(Handle);
 
 impl Netlink {
     pub fn open() -> Result<Self> {
-        let (connection, handle, _) = rtnetlink::new_connection().context("opening a netlink socket")?;
+        let (connection, handle, _) =
+            rtnetlink::new_connection().context("opening a netlink socket")?;
         tokio::spawn(connection);
         Ok(Self(handle))
     }
@@ -100,15 +103,19 @@ impl Netlink {
             setns(namespace, CloneFlags::CLONE_NEWNET).context("entering a network namespace")?;
             Self::open()
         };
-        let opened =
-            std::thread::scope(|scope| std::thread::Builder::new().spawn_scoped(scope, open).map(|it| it.join()))?;
+        let opened = std::thread::scope(|scope| {
+            std::thread::Builder::new().spawn_scoped(scope, open).map(|it| it.join())
+        })?;
         opened.map_err(|_| anyhow!("a thread has panicked"))?
     }
 
     pub async fn uplink(&self, address: IpAddr) -> Result<Uplink> {
-        let found: Vec<_> = self.0.address().get().set_address_filter(address).execute().try_collect().await?;
-        let header =
-            &found.first().with_context(|| format!("no link of this machine has {address} (--node-ip)"))?.header;
+        let found: Vec<_> =
+            self.0.address().get().set_address_filter(address).execute().try_collect().await?;
+        let header = &found
+            .first()
+            .with_context(|| format!("no link of this machine has {address} (--node-ip)"))?
+            .header;
         let link = self.0.link().get().match_index(header.index).execute().try_next().await?;
         let Link { index, name, mtu, .. } = link.context("the node's link is gone")?.into();
         Ok(Uplink { index, name, mtu, network: IpNet::new(address, header.prefix_len)?.trunc() })
@@ -128,7 +135,10 @@ impl Netlink {
     }
 
     pub async fn delete_link(&self, name: &str) -> Result<()> {
-        ignoring(Errno::ENODEV, self.0.link().del_with_message(LinkUnspec::new_with_name(name).build()).execute().await)
+        ignoring(
+            Errno::ENODEV,
+            self.0.link().del_with_message(LinkUnspec::new_with_name(name).build()).execute().await,
+        )
     }
 
     pub async fn set_up(&self, link: u32, mtu: Option<u32>) -> Result<()> {
@@ -139,7 +149,8 @@ impl Netlink {
 
     /// Adds an address without a subnet, and without IPv6's second of duplicate address detection.
     pub async fn add_address(&self, link: u32, address: IpAddr) -> Result<()> {
-        let mut request = self.0.address().add(link, address, IpNet::from(address).prefix_len()).replace();
+        let mut request =
+            self.0.address().add(link, address, IpNet::from(address).prefix_len()).replace();
         request.message_mut().header.flags.set(AddressHeaderFlags::Nodad, address.is_ipv6());
         request.message_mut().attributes.retain(|it| !matches!(it, AddressAttribute::Broadcast(_)));
         request.execute().await.with_context(|| format!("adding the address {address}"))
@@ -147,16 +158,21 @@ impl Netlink {
 
     /// Adds an address that the kernel removes after a time, or extends that time.
     pub async fn lease_address(&self, link: u32, address: IpAddr, seconds: u32) -> Result<()> {
-        let mut request = self.0.address().add(link, address, IpNet::from(address).prefix_len()).replace();
+        let mut request =
+            self.0.address().add(link, address, IpNet::from(address).prefix_len()).replace();
         let mut lifetime = rtnetlink::packet_route::address::CacheInfo::default();
         (lifetime.ifa_preferred, lifetime.ifa_valid) = (seconds, seconds);
         request.message_mut().attributes.retain(|it| !matches!(it, AddressAttribute::Broadcast(_)));
         request.message_mut().attributes.push(AddressAttribute::CacheInfo(lifetime));
-        request.execute().await.with_context(|| format!("adding the address {address}, which needs CAP_NET_ADMIN"))
+        request
+            .execute()
+            .await
+            .with_context(|| format!("adding the address {address}, which needs CAP_NET_ADMIN"))
     }
 
     pub async fn delete_address(&self, address: IpAddr) -> Result<()> {
-        let found: Vec<_> = self.0.address().get().set_address_filter(address).execute().try_collect().await?;
+        let found: Vec<_> =
+            self.0.address().get().set_address_filter(address).execute().try_collect().await?;
         for message in found {
             ignoring(Errno::EADDRNOTAVAIL, self.0.address().del(message).execute().await)?;
         }
@@ -165,12 +181,15 @@ impl Netlink {
 
     /// Gives a link these addresses, and no other that a packet to another machine could get as its source.
     pub async fn set_addresses(&self, link: u32, wanted: &[IpAddr]) -> Result<()> {
-        let found: Vec<_> = self.0.address().get().set_link_index_filter(link).execute().try_collect().await?;
+        let found: Vec<_> =
+            self.0.address().get().set_link_index_filter(link).execute().try_collect().await?;
         let is = |attributes: &[AddressAttribute], address: &IpAddr| {
             attributes.contains(&AddressAttribute::Address(*address))
         };
-        for address in
-            wanted.iter().filter(|address| !found.iter().any(|it| is(&it.attributes, address))).collect::<Vec<_>>()
+        for address in wanted
+            .iter()
+            .filter(|address| !found.iter().any(|it| is(&it.attributes, address)))
+            .collect::<Vec<_>>()
         {
             self.add_address(link, *address).await?;
         }
@@ -192,13 +211,23 @@ impl Netlink {
         self.replace_route(route, CLUSTER_ROUTE).await
     }
 
-    async fn replace_route(&self, Route { to, link, via }: Route, protocol: RouteProtocol) -> Result<()> {
+    async fn replace_route(
+        &self,
+        Route { to, link, via }: Route,
+        protocol: RouteProtocol,
+    ) -> Result<()> {
         let route = route_to(to)?.output_interface(link).protocol(protocol);
         let route = match via {
             Some(router) => route.gateway(router)?.onlink(),
             None => route.scope(RouteScope::Link),
         };
-        self.0.route().add(route.build()).replace().execute().await.with_context(|| format!("adding a route to {to}"))
+        self.0
+            .route()
+            .add(route.build())
+            .replace()
+            .execute()
+            .await
+            .with_context(|| format!("adding a route to {to}"))
     }
 
     pub async fn delete_cluster_route(&self, to: IpNet) -> Result<()> {
@@ -243,11 +272,19 @@ impl Netlink {
 
     /// The request for the forwarding entry that sends a node's frames to that node.
     pub fn tunnel_end(&self, tunnel: u32, node: IpAddr) -> NeighbourAddRequest {
-        self.0.neighbours().add_bridge(tunnel, &mac_of(node)).destination(node).flags(NeighbourFlags::Own).replace()
+        self.0
+            .neighbours()
+            .add_bridge(tunnel, &mac_of(node))
+            .destination(node)
+            .flags(NeighbourFlags::Own)
+            .replace()
     }
 
     pub async fn delete_neighbour(&self, mut added: NeighbourAddRequest) -> Result<()> {
-        ignoring(Errno::ENOENT, self.0.neighbours().del(added.message_mut().clone()).execute().await)
+        ignoring(
+            Errno::ENOENT,
+            self.0.neighbours().del(added.message_mut().clone()).execute().await,
+        )
     }
 }
 
@@ -277,9 +314,15 @@ fn permanent(message: NeighbourMessage) -> Option<Neighbour> {
     let (mut address, mut mac) = (None, None);
     for attribute in message.attributes {
         match attribute {
-            NeighbourAttribute::Destination(NeighbourAddress::Inet(ip)) => address = Some(ip.into()),
-            NeighbourAttribute::Destination(NeighbourAddress::Inet6(ip)) => address = Some(ip.into()),
-            NeighbourAttribute::Destination(NeighbourAddress::Other(ip)) => address = decode_address(&ip),
+            NeighbourAttribute::Destination(NeighbourAddress::Inet(ip)) => {
+                address = Some(ip.into())
+            }
+            NeighbourAttribute::Destination(NeighbourAddress::Inet6(ip)) => {
+                address = Some(ip.into())
+            }
+            NeighbourAttribute::Destination(NeighbourAddress::Other(ip)) => {
+                address = decode_address(&ip)
+            }
             NeighbourAttribute::LinkLayerAddress(bytes) => mac = bytes.try_into().ok(),
             _ => {}
         }
@@ -290,7 +333,9 @@ fn permanent(message: NeighbourMessage) -> Option<Neighbour> {
 
 fn ignoring<T: Default>(errno: Errno, result: Result<T, Error>) -> Result<T> {
     match result {
-        Err(Error::NetlinkError(error)) if Errno::from_raw(-error.raw_code()) == errno => Ok(T::default()),
+        Err(Error::NetlinkError(error)) if Errno::from_raw(-error.raw_code()) == errno => {
+            Ok(T::default())
+        }
         other => Ok(other?),
     }
 }

@@ -32,14 +32,26 @@ pub async fn list_table(family: &str, table: &str) -> Result<String> {
 
 async fn run(arguments: &[&str], input: &str) -> Result<String> {
     let mut command = Command::new("nft");
-    command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+    command
+        .args(arguments)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true);
     let mut child = command.spawn().context("starting nft")?;
     let mut stdin = child.stdin.take().context("nft has no input")?;
-    let (written, output) =
-        tokio::join!(async move { stdin.write_all(input.as_bytes()).await }, child.wait_with_output());
+    let (written, output) = tokio::join!(
+        async move { stdin.write_all(input.as_bytes()).await },
+        child.wait_with_output()
+    );
     let output = output?;
     // It quotes the line, which may have all elements of a map.
-    ensure!(output.status.success(), "nft: {}: {:.500}", output.status, String::from_utf8_lossy(&output.stderr).trim());
+    ensure!(
+        output.status.success(),
+        "nft: {}: {:.500}",
+        output.status,
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
     written?;
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -75,7 +75,8 @@ impl Monitor {
             };
             for (kind, body) in messages(&datagram) {
                 if kind != NEW_GENERATION {
-                    is_own |= body.get(SUBSYSTEM_HEADER..).and_then(|all| attribute(all, TABLE)) == Some(b"trireme\0");
+                    is_own |= body.get(SUBSYSTEM_HEADER..).and_then(|all| attribute(all, TABLE))
+                        == Some(b"trireme\0");
                 } else if std::mem::take(&mut is_own) {
                     changes.of_own_tables += 1;
                 } else {

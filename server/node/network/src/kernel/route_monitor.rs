@@ -43,7 +43,9 @@ impl RouteMonitor {
             match self.socket.recv_from_full() {
                 Ok((datagram, _)) => has_changed |= !messages(&datagram).all(is_noise),
                 // There were more announcements than the socket holds.
-                Err(error) if error.raw_os_error() == Some(nix::libc::ENOBUFS) => has_changed = true,
+                Err(error) if error.raw_os_error() == Some(nix::libc::ENOBUFS) => {
+                    has_changed = true
+                }
                 Err(error) => return has_changed || error.kind() != ErrorKind::WouldBlock,
             }
         }

@@ -26,11 +26,16 @@ pub fn size_conntrack() -> Result<()> {
     if is(established, "432000") {
         write(established, "86400")?;
     }
-    let cpus = fs::read_to_string("/proc/stat")?.lines().skip(1).take_while(|line| line.starts_with("cpu")).count();
+    let cpus = fs::read_to_string("/proc/stat")?
+        .lines()
+        .skip(1)
+        .take_while(|line| line.starts_with("cpu"))
+        .count();
     let connections = (cpus * CONNECTIONS_PER_CPU).clamp(CONNECTIONS_MIN, CONNECTIONS_MAX);
-    for (name, least) in
-        [("netfilter/nf_conntrack_max", connections), ("netfilter/nf_conntrack_buckets", connections / 4)]
-    {
+    for (name, least) in [
+        ("netfilter/nf_conntrack_max", connections),
+        ("netfilter/nf_conntrack_buckets", connections / 4),
+    ] {
         let present: usize = fs::read_to_string(format!("/proc/sys/net/{name}"))?.trim().parse()?;
         if (1..least).contains(&present) {
             write(name, &least.to_string())?;

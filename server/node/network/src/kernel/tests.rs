@@ -43,7 +43,10 @@ async fn the_uplink_is_the_link_with_the_nodes_address() {
     }
     let netlink = Netlink::open().unwrap();
     let uplink = netlink.uplink(ip("192.0.2.1")).await.unwrap();
-    assert_eq!((&*uplink.name, uplink.mtu, uplink.network), ("eth0", 1400, "192.0.2.0/24".parse().unwrap()));
+    assert_eq!(
+        (&*uplink.name, uplink.mtu, uplink.network),
+        ("eth0", 1400, "192.0.2.0/24".parse().unwrap())
+    );
     let refusal = netlink.uplink(ip("192.0.2.2")).await.err().unwrap();
     assert_eq!(refusal.to_string(), "no link of this machine has 192.0.2.2 (--node-ip)");
     // The second time it is gone, which is no error.
@@ -59,9 +62,12 @@ async fn every_change_but_the_uplinks_neighbours_is_announced() {
         return;
     }
     // IPv6 configures links by itself, at times of its own.
-    shell("echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6; until ip link show eth0 | grep -q 'state UP'; do :; done");
+    shell(
+        "echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6; until ip link show eth0 | grep -q 'state UP'; do :; done",
+    );
     shell("until ip link show lan | grep -q 'state UP'; do :; done");
-    let mut monitor = RouteMonitor::open(Netlink::open().unwrap().index("eth0").await.unwrap()).unwrap();
+    let mut monitor =
+        RouteMonitor::open(Netlink::open().unwrap().index("eth0").await.unwrap()).unwrap();
     assert!(monitor.take_changes());
     for (script, expected) in [
         ("true", false),
@@ -88,9 +94,18 @@ async fn a_link_keeps_only_the_wanted_addresses() {
     shell(
         "ip address add 198.51.100.1/32 dev lan; ip address add 198.51.100.2/32 dev lan; ip address add fe80::7/64 dev lan",
     );
-    netlink.set_addresses(netlink.index("lan").await.unwrap(), &[ip("198.51.100.2"), ip("2001:db8::1")]).await.unwrap();
-    let listed =
-        |scope| shell(&format!("ip -oneline address show dev lan {scope} | cut -d ' ' -f 2- | awk '{{print $3}}'"));
+    netlink
+        .set_addresses(
+            netlink.index("lan").await.unwrap(),
+            &[ip("198.51.100.2"), ip("2001:db8::1")],
+        )
+        .await
+        .unwrap();
+    let listed = |scope| {
+        shell(&format!(
+            "ip -oneline address show dev lan {scope} | cut -d ' ' -f 2- | awk '{{print $3}}'"
+        ))
+    };
     assert_eq!(listed("scope global -tentative"), "198.51.100.2/32 2001:db8::1/128");
     assert!(listed("scope link").contains("fe80::7/64"));
 }
@@ -102,7 +117,8 @@ async fn routes_of_other_programs_are_neither_listed_nor_deleted() {
     }
     let netlink = Netlink::open().unwrap();
     let link = netlink.index("eth0").await.unwrap();
-    let route = |to: &str, via: Option<&str>| Route { to: to.parse().unwrap(), link, via: via.map(ip) };
+    let route =
+        |to: &str, via: Option<&str>| Route { to: to.parse().unwrap(), link, via: via.map(ip) };
     shell("ip route add 10.42.9.0/24 via 192.0.2.9");
     // The routers are outside the link's subnet.
     let own = [
@@ -114,7 +130,10 @@ async fn routes_of_other_programs_are_neither_listed_nor_deleted() {
         netlink.add_cluster_route(route).await.unwrap();
     }
     assert!(netlink.cluster_routes().await.unwrap() == own.into());
-    assert_eq!(shell("ip route show 10.42.1.0/24"), "10.42.1.0/24 via 10.42.1.1 dev eth0 proto 87 onlink");
+    assert_eq!(
+        shell("ip route show 10.42.1.0/24"),
+        "10.42.1.0/24 via 10.42.1.1 dev eth0 proto 87 onlink"
+    );
     for route in own.into_iter().chain([route("10.42.9.0/24", None)]) {
         netlink.delete_cluster_route(route.to).await.unwrap();
     }
@@ -132,14 +151,22 @@ async fn neighbours_and_tunnel_ends_are_read_as_they_were_added() {
     shell("ip link add tunnel up type vxlan id 1 dstport 8472 nolearning");
     shell("ip neighbour add 192.0.2.9 lladdr 02:00:00:00:00:09 dev eth0 nud stale");
     let netlink = Netlink::open().unwrap();
-    let (link, node, router) = (netlink.index("tunnel").await.unwrap(), ip("192.0.2.2"), ip("10.42.2.1"));
+    let (link, node, router) =
+        (netlink.index("tunnel").await.unwrap(), ip("192.0.2.2"), ip("10.42.2.1"));
     let mac = mac_of(node);
     netlink.neighbour(link, router, mac).execute().await.unwrap();
     netlink.tunnel_end(link, node).execute().await.unwrap();
-    assert!(netlink.neighbours().await.unwrap() == [Neighbour { link, address: router, mac }].into());
-    assert!(netlink.tunnel_ends().await.unwrap() == [Neighbour { link, address: node, mac }].into());
+    assert!(
+        netlink.neighbours().await.unwrap() == [Neighbour { link, address: router, mac }].into()
+    );
+    assert!(
+        netlink.tunnel_ends().await.unwrap() == [Neighbour { link, address: node, mac }].into()
+    );
     // Nodes of different builds must agree on it.
-    assert_eq!(shell("bridge fdb show dev tunnel"), "0e:94:fe:61:37:f5 dst 192.0.2.2 self permanent");
+    assert_eq!(
+        shell("bridge fdb show dev tunnel"),
+        "0e:94:fe:61:37:f5 dst 192.0.2.2 self permanent"
+    );
     for _ in 0..2 {
         netlink.delete_neighbour(netlink.neighbour(link, router, mac)).await.unwrap();
         netlink.delete_neighbour(netlink.tunnel_end(link, node)).await.unwrap();
@@ -155,7 +182,10 @@ async fn a_connection_works_in_the_namespace_that_it_was_opened_in() {
     shell("mount -t tmpfs run /run; ip netns add pod; ip link set lan netns pod");
     let pod = Netlink::open_in(&File::open("/run/netns/pod").unwrap()).unwrap();
     for (netlink, own, other) in [(pod, "lan", "eth0"), (Netlink::open().unwrap(), "eth0", "lan")] {
-        assert!(netlink.link(own).await.unwrap().is_some() && netlink.link(other).await.unwrap().is_none());
+        assert!(
+            netlink.link(own).await.unwrap().is_some()
+                && netlink.link(other).await.unwrap().is_none()
+        );
     }
 }
 
@@ -166,7 +196,8 @@ async fn a_script_is_one_transaction_and_the_monitor_tells_whose_table_changed()
     }
     let (monitor, first) = (Monitor::open().unwrap(), generation().unwrap());
     nft::check("add table ip checked").await.unwrap();
-    let refusal = nft::apply("add table ip half\nadd rule ip half missing accept").await.unwrap_err();
+    let refusal =
+        nft::apply("add table ip half\nadd rule ip half missing accept").await.unwrap_err();
     assert!(refusal.to_string().contains("missing"), "{refusal}");
     nft::apply("add table ip trireme\nadd chain ip trireme one").await.unwrap();
     shell("nft add table ip trireme2; nft add chain ip trireme2 trireme");
@@ -174,7 +205,10 @@ async fn a_script_is_one_transaction_and_the_monitor_tells_whose_table_changed()
     assert_eq!(generation(), Some(first + 3));
     for expected in [(1, 2, false), (0, 0, false)] {
         let changes = monitor.changes();
-        assert_eq!((changes.of_own_tables, changes.of_other_tables, changes.is_incomplete), expected);
+        assert_eq!(
+            (changes.of_own_tables, changes.of_other_tables, changes.is_incomplete),
+            expected
+        );
     }
 }
 
@@ -188,7 +222,9 @@ async fn only_udp_flows_to_former_endpoints_are_deleted() {
     let lead_to = async |server: &UdpSocket| {
         let chain = "add table ip t\nadd chain ip t c { type nat hook output priority -100; }\nflush chain ip t c";
         let address = server.local_addr().unwrap();
-        nft::apply(&format!("{chain}\nadd rule ip t c udp dport 53 dnat to {address}")).await.unwrap();
+        nft::apply(&format!("{chain}\nadd rule ip t c udp dport 53 dnat to {address}"))
+            .await
+            .unwrap();
     };
     let assert_reaches = |server: &UdpSocket| {
         server.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
@@ -222,7 +258,10 @@ async fn dockers_chain_gets_each_rule_once_and_loses_only_those() {
     let before = chain().await;
     firewall::set_rules(Family::V4, "trireme0", true).await.unwrap();
     let with_rules = chain().await;
-    assert!(with_rules.contains("iifname \"trireme0\"") && with_rules.contains("oifname \"trp*\""), "{with_rules}");
+    assert!(
+        with_rules.contains("iifname \"trireme0\"") && with_rules.contains("oifname \"trp*\""),
+        "{with_rules}"
+    );
     firewall::set_rules(Family::V4, "trireme0", true).await.unwrap();
     assert_eq!(chain().await, with_rules);
     firewall::set_rules(Family::V4, "trireme0", false).await.unwrap();
@@ -239,7 +278,9 @@ fn a_router_goes_on_accepting_advertisements() {
     );
     sysctl::enable_forwarding(&[Family::V4, Family::V6].into(), "eth0").unwrap();
     assert_eq!(
-        shell("cd /proc/sys/net; cat ipv4/ip_forward ipv6/conf/all/forwarding ipv6/conf/eth0/accept_ra"),
+        shell(
+            "cd /proc/sys/net; cat ipv4/ip_forward ipv6/conf/all/forwarding ipv6/conf/eth0/accept_ra"
+        ),
         "1 1 2"
     );
 }
@@ -250,8 +291,12 @@ fn an_idle_client_of_a_dead_endpoint_is_reset() {
         return;
     }
     shell("ip link set lo up; ip address add 2001:db8::1/64 dev eth0 nodad");
-    for (family, own, frontend) in [("ip", "192.0.2.1", "192.0.2.9"), ("ip6", "2001:db8::1", "2001:db8::9")] {
-        shell(&format!("nft 'add table {family} t; add chain {family} t c {{ type nat hook output priority -100; }}'"));
+    for (family, own, frontend) in
+        [("ip", "192.0.2.1", "192.0.2.9"), ("ip6", "2001:db8::1", "2001:db8::9")]
+    {
+        shell(&format!(
+            "nft 'add table {family} t; add chain {family} t c {{ type nat hook output priority -100; }}'"
+        ));
         let servers = [(); 2].map(|()| TcpListener::bind((own, 0)).unwrap());
         let endpoints = servers.each_ref().map(|server| server.local_addr().unwrap());
         let [mut of_dead, of_living] = endpoints.map(|endpoint| {
@@ -263,7 +308,11 @@ fn an_idle_client_of_a_dead_endpoint_is_reset() {
         assert_eq!(connections.len(), 1);
         challenge_ack::provoke(connections[0]).unwrap();
         of_dead.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-        assert_eq!(of_dead.read_exact(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset, "{family}");
+        assert_eq!(
+            of_dead.read_exact(&mut [0]).unwrap_err().kind(),
+            ErrorKind::ConnectionReset,
+            "{family}"
+        );
         assert!(of_living.take_error().unwrap().is_none());
     }
 }

@@ -12,7 +12,9 @@ use rtnetlink::packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_DUMP, NLMSG_DONE, NL
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_GENERIC;
 
-use super::framing::{SUBSYSTEM_HEADER, attribute, attributes, decode_address, encode_attribute, messages, request};
+use super::framing::{
+    SUBSYSTEM_HEADER, attribute, attributes, decode_address, encode_attribute, messages, request,
+};
 
 const CONTROLLER: u16 = 0x10;
 const GET_FAMILY: u8 = 3;
@@ -65,7 +67,8 @@ pub struct Link {
 impl Link {
     pub fn open(index: u32) -> io::Result<Self> {
         let mut link = Self { socket: Socket::new(NETLINK_GENERIC)?, family: CONTROLLER, index };
-        let replies = link.call(GET_FAMILY, NLM_F_ACK, &encode_attribute(FAMILY_NAME, b"wireguard\0"))?;
+        let replies =
+            link.call(GET_FAMILY, NLM_F_ACK, &encode_attribute(FAMILY_NAME, b"wireguard\0"))?;
         let family = replies.iter().find_map(|reply| attribute(reply, FAMILY_ID)?.first_chunk());
         link.family = u16::from_ne_bytes(*family.ok_or(io::ErrorKind::InvalidData)?);
         Ok(link)
@@ -74,15 +77,20 @@ impl Link {
     pub fn read(&self) -> io::Result<Device> {
         let mut device = Device::default();
         for reply in self.call(GET_DEVICE, NLM_F_DUMP, &self.selector())? {
-            device.public_key = device.public_key.or_else(|| attribute(&reply, DEVICE_PUBLIC_KEY)?.try_into().ok());
+            device.public_key =
+                device.public_key.or_else(|| attribute(&reply, DEVICE_PUBLIC_KEY)?.try_into().ok());
             if let Some(port) = attribute(&reply, DEVICE_PORT).and_then(<[u8]>::first_chunk) {
                 device.port = u16::from_ne_bytes(*port);
             }
             for (_, peer) in attributes(attribute(&reply, DEVICE_PEERS).unwrap_or_default()) {
-                let Some(key) = attribute(peer, PEER_KEY).and_then(|key| key.try_into().ok()) else { continue };
+                let Some(key) = attribute(peer, PEER_KEY).and_then(|key| key.try_into().ok())
+                else {
+                    continue;
+                };
                 // A peer's ranges may go on in the next reply.
                 let known = device.peers.entry(key).or_default();
-                known.endpoint = known.endpoint.or_else(|| decode_endpoint(attribute(peer, PEER_ENDPOINT)?));
+                known.endpoint =
+                    known.endpoint.or_else(|| decode_endpoint(attribute(peer, PEER_ENDPOINT)?));
                 let ranges = attributes(attribute(peer, PEER_RANGES).unwrap_or_default());
                 known.ranges.extend(ranges.filter_map(|(_, range)| decode_range(range)));
             }
@@ -101,11 +109,19 @@ impl Link {
     /// Adds or changes a peer, which keeps its session; `None` removes it.
     pub fn set_peer(&self, key: &Key, peer: Option<&Peer>) -> io::Result<()> {
         let flags = if peer.is_some() { REPLACE_RANGES } else { REMOVE_PEER };
-        let mut fields = [encode_attribute(PEER_KEY, key), encode_attribute(PEER_FLAGS, &flags.to_ne_bytes())].concat();
+        let mut fields =
+            [encode_attribute(PEER_KEY, key), encode_attribute(PEER_FLAGS, &flags.to_ne_bytes())]
+                .concat();
         if let Some(Peer { endpoint, ranges }) = peer {
-            fields.extend(endpoint.iter().flat_map(|it| encode_attribute(PEER_ENDPOINT, &encode_endpoint(*it))));
-            let ranges: Vec<u8> =
-                ranges.iter().flat_map(|it| encode_attribute(NLA_F_NESTED, &encode_range(*it))).collect();
+            fields.extend(
+                endpoint
+                    .iter()
+                    .flat_map(|it| encode_attribute(PEER_ENDPOINT, &encode_endpoint(*it))),
+            );
+            let ranges: Vec<u8> = ranges
+                .iter()
+                .flat_map(|it| encode_attribute(NLA_F_NESTED, &encode_range(*it)))
+                .collect();
             fields.extend(encode_attribute(PEER_RANGES | NLA_F_NESTED, &ranges));
         }
         self.set(DEVICE_PEERS | NLA_F_NESTED, &encode_attribute(NLA_F_NESTED, &fields))
@@ -116,18 +132,24 @@ impl Link {
     }
 
     fn set(&self, kind: u16, value: &[u8]) -> io::Result<()> {
-        self.call(SET_DEVICE, NLM_F_ACK, &[self.selector(), encode_attribute(kind, value)].concat()).map(drop)
+        self.call(SET_DEVICE, NLM_F_ACK, &[self.selector(), encode_attribute(kind, value)].concat())
+            .map(drop)
     }
 
     /// The attributes of each reply.
     fn call(&self, command: u8, flags: u16, attributes: &[u8]) -> io::Result<Vec<Vec<u8>>> {
-        self.socket.send(&request(self.family, flags, &[&[command, VERSION, 0, 0], attributes].concat()), 0)?;
+        self.socket.send(
+            &request(self.family, flags, &[&[command, VERSION, 0, 0], attributes].concat()),
+            0,
+        )?;
         let mut replies = Vec::new();
         loop {
             for (kind, body) in messages(&self.socket.recv_from_full()?.0) {
                 match (kind, body.first_chunk().copied().map_or(0, i32::from_ne_bytes)) {
                     (NLMSG_DONE | NLMSG_ERROR, 0) => return Ok(replies),
-                    (NLMSG_DONE | NLMSG_ERROR, code) => return Err(io::Error::from_raw_os_error(-code)),
+                    (NLMSG_DONE | NLMSG_ERROR, code) => {
+                        return Err(io::Error::from_raw_os_error(-code));
+                    }
                     _ => replies.extend(body.get(SUBSYSTEM_HEADER..).map(<[u8]>::to_vec)),
                 }
             }
@@ -138,15 +160,20 @@ impl Link {
 /// The kernel's number of an address's family, and its bytes.
 fn family_and_bytes(address: IpAddr) -> ([u8; 2], Vec<u8>) {
     match address {
-        IpAddr::V4(address) => ((AddressFamily::Inet as u16).to_ne_bytes(), address.octets().to_vec()),
-        IpAddr::V6(address) => ((AddressFamily::Inet6 as u16).to_ne_bytes(), address.octets().to_vec()),
+        IpAddr::V4(address) => {
+            ((AddressFamily::Inet as u16).to_ne_bytes(), address.octets().to_vec())
+        }
+        IpAddr::V6(address) => {
+            ((AddressFamily::Inet6 as u16).to_ne_bytes(), address.octets().to_vec())
+        }
     }
 }
 
 /// As `sockaddr_in` or `sockaddr_in6`.
 fn encode_endpoint(endpoint: SocketAddr) -> Vec<u8> {
     let (family, address) = family_and_bytes(endpoint.ip());
-    let (before, after): (&[u8], &[u8]) = if endpoint.is_ipv4() { (&[], &[0; 8]) } else { (&[0; 4], &[0; 4]) };
+    let (before, after): (&[u8], &[u8]) =
+        if endpoint.is_ipv4() { (&[], &[0; 8]) } else { (&[0; 4], &[0; 4]) };
     [&family[..], &endpoint.port().to_be_bytes(), before, &address, after].concat()
 }
 
@@ -166,7 +193,11 @@ fn encode_range(range: IpNet) -> Vec<u8> {
 }
 
 fn decode_range(fields: &[u8]) -> Option<IpNet> {
-    IpNet::new(decode_address(attribute(fields, RANGE_ADDRESS)?)?, *attribute(fields, RANGE_LENGTH)?.first()?).ok()
+    IpNet::new(
+        decode_address(attribute(fields, RANGE_ADDRESS)?)?,
+        *attribute(fields, RANGE_LENGTH)?.first()?,
+    )
+    .ok()
 }
 
 #[cfg(test)]

@@ -24,9 +24,12 @@ pub async fn run(state: Arc<State>) {
     loop {
         let services = health_checks(state.dataplane.read().cluster());
         let mut before = std::mem::take(&mut servers);
-        for check in services.into_iter().map(|(port, name)| (port, Some(name))).chain([(NODE_PORT, None)]) {
-            let server =
-                before.remove(&check).unwrap_or_else(|| JoinSet::from_iter([serve(state.clone(), check.clone())]));
+        for check in
+            services.into_iter().map(|(port, name)| (port, Some(name))).chain([(NODE_PORT, None)])
+        {
+            let server = before
+                .remove(&check)
+                .unwrap_or_else(|| JoinSet::from_iter([serve(state.clone(), check.clone())]));
             servers.insert(check, server);
         }
         drop(before);
@@ -38,7 +41,10 @@ async fn serve(state: Arc<State>, (port, service): (u16, Option<Name>)) {
     let address = (Family::of(state.node.address).unspecified(), port).into();
     let respond = move |path: String| async move {
         let is_programmed = state.is_healthy().await;
-        service.map_or_else(|| of_node(&state, &path, is_programmed), |name| of_service(&state, &name, is_programmed))
+        service.map_or_else(
+            || of_node(&state, &path, is_programmed),
+            |name| of_service(&state, &name, is_programmed),
+        )
     };
     http::serve(address, respond).await;
 }
@@ -50,7 +56,12 @@ fn of_node(state: &State, path: &str, mut is_healthy: bool) -> String {
     });
     let mut answers = &LIVENESS_ANSWERS;
     if path != "/livez" {
-        let is_eligible = state.dataplane.read().cluster().node(&state.node.name).is_some_and(|node| !node.is_leaving);
+        let is_eligible = state
+            .dataplane
+            .read()
+            .cluster()
+            .node(&state.node.name)
+            .is_some_and(|node| !node.is_leaving);
         body["nodeEligible"] = is_eligible.into();
         (is_healthy, answers) = (is_healthy && is_eligible, &HEALTH_ANSWERS);
     }
@@ -64,7 +75,11 @@ fn of_service(state: &State, service: &Name, is_programmed: bool) -> String {
         "service": {"namespace": service.namespace, "name": service.name},
         "localEndpoints": count, "serviceProxyHealthy": is_programmed,
     });
-    response(is_programmed && count > 0, &format!("X-Load-Balancing-Endpoint-Weight: {count}\r\n"), &body)
+    response(
+        is_programmed && count > 0,
+        &format!("X-Load-Balancing-Endpoint-Weight: {count}\r\n"),
+        &body,
+    )
 }
 
 fn response(is_healthy: bool, headers: &str, body: &Value) -> String {

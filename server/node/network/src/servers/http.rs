@@ -16,8 +16,10 @@ const HEAD_BYTES_MAX: u64 = 8192;
 const BIND_PAUSE: Duration = Duration::from_secs(10);
 
 /// Answers the requests at an address, for ever. `respond` gets the path.
-pub async fn serve<F>(address: SocketAddr, respond: impl FnOnce(String) -> F + Clone + Send + 'static)
-where
+pub async fn serve<F>(
+    address: SocketAddr,
+    respond: impl FnOnce(String) -> F + Clone + Send + 'static,
+) where
     F: Future<Output = String> + Send + 'static,
 {
     loop {
@@ -34,8 +36,10 @@ where
 
 /// A whole response. Each of `headers` ends with its line break.
 pub fn response(status: &str, content_type: &str, headers: &str, body: &str) -> String {
-    let headers =
-        format!("Content-Type: {content_type}\r\nContent-Length: {}\r\nConnection: close\r\n{headers}", body.len());
+    let headers = format!(
+        "Content-Type: {content_type}\r\nContent-Length: {}\r\nConnection: close\r\n{headers}",
+        body.len()
+    );
     format!("HTTP/1.1 {status}\r\n{headers}\r\n{body}")
 }
 

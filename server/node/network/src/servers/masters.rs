@@ -37,7 +37,9 @@ pub async fn watch_reachability(state: Arc<State>, client: Client) {
             dead.extend(silent.iter().copied());
             if !silent.is_empty() {
                 client.report_dead(silent.iter().map(ToString::to_string).collect());
-                if let Ok(Err(error)) = tokio::task::spawn_blocking(move || reset_connections(&silent)).await {
+                if let Ok(Err(error)) =
+                    tokio::task::spawn_blocking(move || reset_connections(&silent)).await
+                {
                     tracing::warn!(%error, "connections to a silent master cannot be reset");
                 }
             }
@@ -45,14 +47,23 @@ pub async fn watch_reachability(state: Arc<State>, client: Client) {
 
         let is_small = state.dataplane.read().cluster().nodes().count() <= SMALL_CLUSTER_NODES;
         // A single master has none to take its watches.
-        tokio::time::sleep(if is_small && masters.len() > 1 { PROBE_PERIOD_MIN } else { PROBE_PERIOD_MAX }).await;
+        tokio::time::sleep(if is_small && masters.len() > 1 {
+            PROBE_PERIOD_MIN
+        } else {
+            PROBE_PERIOD_MAX
+        })
+        .await;
     }
 }
 
 /// A client that only watches would need up to 45 s to notice that its master is dead, and miss all changes meanwhile.
 fn reset_connections(masters: &BTreeSet<SocketAddr>) -> io::Result<()> {
     let connections = conntrack::delete_connections_to(masters)?;
-    tracing::info!(?masters, count = connections.len(), "resetting the connections to silent masters");
+    tracing::info!(
+        ?masters,
+        count = connections.len(),
+        "resetting the connections to silent masters"
+    );
     let mut outcome = Ok(());
     for connection in connections {
         outcome = outcome.and(challenge_ack::provoke(connection));

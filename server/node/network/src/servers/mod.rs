@@ -20,16 +20,27 @@ use crate::listen;
 use crate::options::Options;
 use crate::state::State;
 
-pub async fn start(state: &Arc<State>, options: &Options, uplink: &Uplink, tasks: &mut JoinSet<()>) -> Result<()> {
+pub async fn start(
+    state: &Arc<State>,
+    options: &Options,
+    uplink: &Uplink,
+    tasks: &mut JoinSet<()>,
+) -> Result<()> {
     for address in state.node.server_addresses() {
-        let (listener, api) = (listen::bind((address, API_RELAY_PORT).into()).await?, options.api.clone());
+        let (listener, api) =
+            (listen::bind((address, API_RELAY_PORT).into()).await?, options.api.clone());
         tasks.spawn(listen::serve(listener, move |client| masters::relay(client, api.clone())));
     }
-    let ([watched, checked, announced], link) = ([(); 3].map(|()| state.clone()), uplink.name.clone());
+    let ([watched, checked, announced], link) =
+        ([(); 3].map(|()| state.clone()), uplink.name.clone());
     let client = options.client.clone();
-    tasks.spawn(restarting(Part::Network, sleep, move || masters::watch_reachability(watched.clone(), client.clone())));
+    tasks.spawn(restarting(Part::Network, sleep, move || {
+        masters::watch_reachability(watched.clone(), client.clone())
+    }));
     tasks.spawn(restarting(Part::Network, sleep, move || health::run(checked.clone())));
-    tasks.spawn(restarting(Part::Network, sleep, move || announcer::run(announced.clone(), link.clone())));
+    tasks.spawn(restarting(Part::Network, sleep, move || {
+        announcer::run(announced.clone(), link.clone())
+    }));
     let address = options.flags.proxy_metrics_bind_address;
     if address.port() != 0 {
         tasks.spawn(metrics_port::run(state.clone(), address, options.process_metrics.clone()));

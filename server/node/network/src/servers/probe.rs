@@ -17,15 +17,17 @@ pub async fn connect(address: impl ToSocketAddrs) -> Option<TcpStream> {
 
 /// Those of some addresses that take no connection.
 pub async fn unreachable(addresses: BTreeSet<SocketAddr>) -> BTreeSet<SocketAddr> {
-    let probes =
-        addresses.into_iter().map(|address| async move { connect(address).await.is_none().then_some(address) });
+    let probes = addresses
+        .into_iter()
+        .map(|address| async move { connect(address).await.is_none().then_some(address) });
     join_all(probes).await.into_iter().flatten().collect()
 }
 
 /// Those of some addresses whose machines do not even refuse a connection.
 pub async fn silent(addresses: BTreeSet<SocketAddr>) -> BTreeSet<SocketAddr> {
     let probes = addresses.into_iter().map(|address| async move {
-        let is_silent = match tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(address)).await {
+        let is_silent = match tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(address)).await
+        {
             Ok(outcome) => outcome.is_err_and(|error| error.kind() == ErrorKind::HostUnreachable),
             Err(_) => true,
         };

@@ -69,7 +69,12 @@ impl Allocation {
         requests.insert("pods".to_owned(), 1);
         let ports = containers::all(pod).flat_map(|container| container.spec.ports());
         let host_ports = ports.filter(|port| port.host_port().unwrap_or(0) > 0).cloned().collect();
-        Self { requests, host_ports, burstable: qos_class(pod) == PodQOSClass::Burstable, deferred: None }
+        Self {
+            requests,
+            host_ports,
+            burstable: qos_class(pod) == PodQOSClass::Burstable,
+            deferred: None,
+        }
     }
 }
 
@@ -101,17 +106,23 @@ impl Allocations {
         let turn = Turn {
             priority: Reverse(pod.spec().priority().unwrap_or(0)),
             is_burstable: wanted.burstable,
-            since_us: own.and_then(|own| own.deferred.as_ref()).map_or(now_us, |(turn, _)| turn.since_us),
+            since_us: own
+                .and_then(|own| own.deferred.as_ref())
+                .map_or(now_us, |(turn, _)| turn.since_us),
         };
-        let grows = own.is_some_and(|own| wanted.requests.iter().any(|(name, new)| own.requests.get(name) < Some(new)));
+        let grows = own.is_some_and(|own| {
+            wanted.requests.iter().any(|(name, new)| own.requests.get(name) < Some(new))
+        });
         let goes_first = |(other, allocation): (&String, &Allocation)| {
-            let earlier = allocation.deferred.as_ref().filter(|(theirs, _)| other != uid && *theirs < turn);
+            let earlier =
+                allocation.deferred.as_ref().filter(|(theirs, _)| other != uid && *theirs < turn);
             earlier.is_some_and(|(_, requests)| self.check(other, requests, node).is_ok())
         };
         let mut outcome = self.check(uid, &wanted.requests, node);
         if outcome.is_ok() && grows && self.0.iter().any(goes_first) {
             let message = "The resize of another pod goes first".to_owned();
-            outcome = Err(Shortage { resource: String::new(), lacking: 0, infeasible: false, message });
+            outcome =
+                Err(Shortage { resource: String::new(), lacking: 0, infeasible: false, message });
         }
         match (&outcome, self.0.get_mut(uid)) {
             (Ok(()), _) => self.insert(pod),
@@ -145,10 +156,14 @@ impl Allocations {
     fn shortages(&self, uid: &str, requests: &Amounts, node: &Node) -> Vec<Shortage> {
         let allocatable = amounts(node.status().allocatable());
         let mut in_use = Amounts::new();
-        self.0.iter().filter(|(other, _)| *other != uid).for_each(|(_, other)| add(&mut in_use, &other.requests));
+        self.0
+            .iter()
+            .filter(|(other, _)| *other != uid)
+            .for_each(|(_, other)| add(&mut in_use, &other.requests));
         let shortage = |(resource, requested): (String, i64)| {
             // An extended resource that the node does not list is managed elsewhere.
-            let capacity = allocatable.get(&resource).copied().or((!resource.contains('/')).then_some(0))?;
+            let capacity =
+                allocatable.get(&resource).copied().or((!resource.contains('/')).then_some(0))?;
             let used = in_use.get(&resource).copied().unwrap_or(0);
             let free = capacity.saturating_sub(used);
             (requested > free.max(0)).then(|| {
@@ -173,8 +188,13 @@ impl Allocations {
         pods: &'a [Pod],
     ) -> Result<Vec<&'a Pod>, Kill> {
         let shortages = self.shortages(pod.metadata().uid(), &Allocation::of(pod).requests, node);
-        let lacking = shortages.into_iter().filter(|_| is_critical(pod)).map(|it| (it.resource, it.lacking)).collect();
-        let admitted = pods.iter().filter(|other| self.0.contains_key(other.metadata().uid())).collect();
+        let lacking = shortages
+            .into_iter()
+            .filter(|_| is_critical(pod))
+            .map(|it| (it.resource, it.lacking))
+            .collect();
+        let admitted =
+            pods.iter().filter(|other| self.0.contains_key(other.metadata().uid())).collect();
         let victims = preemption::victims(pod, admitted, &lacking).map_err(|unmet| {
             let unmet: String = unmet.iter().map(|(name, amount)| format!("(res: {name}, q: {amount}), ")).collect();
             let message = format!(
@@ -198,37 +218,54 @@ impl Allocations {
         let reject = |reason: &str, message: &str| Err(Kill::rejection(reason, message));
         let spec = pod.spec();
         if pod.metadata().labels().get("kubernetes.io/os").is_some_and(|os| os != "linux") {
-            let message = "Failed to admit pod as the `kubernetes.io/os` label doesn't match node label";
+            let message =
+                "Failed to admit pod as the `kubernetes.io/os` label doesn't match node label";
             return reject("PodOSSelectorNodeLabelDoesNotMatch", message);
         }
         if !matches!(spec.os().name(), "" | "linux") {
-            return reject("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS");
+            return reject(
+                "PodOSNotSupported",
+                "Failed to admit pod as the OS field doesn't match node OS",
+            );
         }
         let fail = |name: &str, why: &str| reject(name, &format!("Predicate {name} failed: {why}"));
-        let affinity = spec.affinity().node_affinity().required_during_scheduling_ignored_during_execution();
-        if spec.node_selector().iter().any(|(key, value)| node.metadata().labels().get(key) != Some(value))
+        let affinity =
+            spec.affinity().node_affinity().required_during_scheduling_ignored_during_execution();
+        if spec
+            .node_selector()
+            .iter()
+            .any(|(key, value)| node.metadata().labels().get(key) != Some(value))
             || !NodeSelector::of(affinity).matches(node)
         {
             return fail("NodeAffinity", "node(s) didn't match Pod's node affinity/selector");
         }
         let evicts = |taint: &Taint| {
-            taint.effect() == Some(TaintEffect::NoExecute) && !spec.tolerations().iter().any(|it| it.tolerates(taint))
+            taint.effect() == Some(TaintEffect::NoExecute)
+                && !spec.tolerations().iter().any(|it| it.tolerates(taint))
         };
         if !is_static(pod) && node.spec().taints().iter().any(evicts) {
             return fail("TaintToleration", "node(s) had taints that the pod didn't tolerate");
         }
         if let Some(name) = forbidden_sysctl(spec, unsafe_sysctls) {
-            return reject("SysctlForbidden", &format!("forbidden sysctl: {name:?} not allowlisted"));
+            return reject(
+                "SysctlForbidden",
+                &format!("forbidden sysctl: {name:?} not allowlisted"),
+            );
         }
         if let Some(condition) = pressure_against(pod, node) {
             return reject("Evicted", &format!("The node had condition: [{condition}]."));
         }
         let wanted = Allocation::of(pod).host_ports;
-        if self.0.values().flat_map(|other| &other.host_ports).any(|taken| wanted.iter().any(|port| clash(port, taken)))
+        if self
+            .0
+            .values()
+            .flat_map(|other| &other.host_ports)
+            .any(|taken| wanted.iter().any(|port| clash(port, taken)))
         {
             return fail("NodePorts", "node(s) didn't have free ports for the requested pod ports");
         }
-        self.allocate(pod, node).or_else(|shortage| reject(&format!("OutOf{}", shortage.resource), &shortage.message))
+        self.allocate(pod, node)
+            .or_else(|shortage| reject(&format!("OutOf{}", shortage.resource), &shortage.message))
     }
 }
 
@@ -242,19 +279,28 @@ pub fn sysctl_name(name: &str) -> String {
 
 fn forbidden_sysctl(spec: &PodSpec, allowed: &[String]) -> Option<String> {
     spec.security_context().sysctls().iter().map(|sysctl| sysctl_name(sysctl.name())).find(|name| {
-        let covers = |pattern: &String| pattern.strip_suffix('*').map_or(pattern == name, |p| name.starts_with(p));
-        let of_the_node = if name.starts_with("net.") { spec.host_network() } else { spec.host_ipc() } == Some(true);
+        let covers = |pattern: &String| {
+            pattern.strip_suffix('*').map_or(pattern == name, |p| name.starts_with(p))
+        };
+        let of_the_node =
+            if name.starts_with("net.") { spec.host_network() } else { spec.host_ipc() }
+                == Some(true);
         of_the_node || !(SAFE_SYSCTLS.contains(&name.as_str()) || allowed.iter().any(covers))
     })
 }
 
 fn pressure_against<'a>(pod: &Pod, node: &'a Node) -> Option<&'a str> {
-    let holding =
-        node.status().conditions().iter().filter(|condition| condition.status() == Some(ConditionStatus::True));
-    holding.map(|condition| condition.type_()).filter(|_| !is_critical(pod)).find(|kind| match *kind {
-        "MemoryPressure" => qos_class(pod) == PodQOSClass::BestEffort,
-        other => matches!(other, "DiskPressure" | "PIDPressure"),
-    })
+    let holding = node
+        .status()
+        .conditions()
+        .iter()
+        .filter(|condition| condition.status() == Some(ConditionStatus::True));
+    holding.map(|condition| condition.type_()).filter(|_| !is_critical(pod)).find(
+        |kind| match *kind {
+            "MemoryPressure" => qos_class(pod) == PodQOSClass::BestEffort,
+            other => matches!(other, "DiskPressure" | "PIDPressure"),
+        },
+    )
 }
 
 fn clash(a: &ContainerPort, b: &ContainerPort) -> bool {
@@ -273,7 +319,9 @@ mod tests {
 
     #[test]
     fn deferred_resizes_go_by_priority_class_and_age() {
-        let node = Node::from_json(json!({"status": {"allocatable": {"cpu": "10", "memory": "1Gi", "pods": "9"}}}));
+        let node = Node::from_json(
+            json!({"status": {"allocatable": {"cpu": "10", "memory": "1Gi", "pods": "9"}}}),
+        );
         let pod = |uid: &str, cpu: &str| {
             let amounts = json!({"cpu": cpu, "memory": "1Mi"});
             let limits = if uid == "guaranteed" { amounts.clone() } else { json!({}) };
@@ -291,7 +339,8 @@ mod tests {
         waiting.reverse();
         for expected in ["important", "guaranteed", "early", "late"] {
             allocations.remove(holder);
-            let granted = waiting.iter().position(|uid| allocations.resize(&pod(uid, "7"), &node, 9).is_ok());
+            let granted =
+                waiting.iter().position(|uid| allocations.resize(&pod(uid, "7"), &node, 9).is_ok());
             holder = waiting.remove(granted.unwrap());
             assert_eq!(holder, expected);
         }
@@ -330,15 +379,24 @@ mod tests {
 
     #[test]
     fn a_node_checks_affinity_and_taints_itself() {
-        let taints = json!([{"key": "a", "effect": "NoExecute"}, {"key": "b", "effect": "NoSchedule"}]);
+        let taints =
+            json!([{"key": "a", "effect": "NoExecute"}, {"key": "b", "effect": "NoSchedule"}]);
         let node = json!({"metadata": {"name": "n", "labels": {"zone": "1"}}, "spec": {"taints": taints},
             "status": {"allocatable": {"pods": "1"}}});
-        let one_of = |key: &str, value: &str| json!([{"key": key, "operator": "In", "values": [value]}]);
-        let (zone, name) = (|zone| json!({"matchExpressions": one_of("zone", zone)}), one_of("metadata.name", "other"));
+        let one_of =
+            |key: &str, value: &str| json!([{"key": key, "operator": "In", "values": [value]}]);
+        let (zone, name) = (
+            |zone| json!({"matchExpressions": one_of("zone", zone)}),
+            one_of("metadata.name", "other"),
+        );
         for (terms, tolerated, expected) in [
             (json!([zone("2"), zone("1")]), "a", ""),
             (json!([{"matchFields": one_of("metadata.name", "n")}]), "a", ""),
-            (json!([{"matchExpressions": one_of("zone", "1"), "matchFields": name}]), "a", "NodeAffinity"),
+            (
+                json!([{"matchExpressions": one_of("zone", "1"), "matchFields": name}]),
+                "a",
+                "NodeAffinity",
+            ),
             (json!([zone("2"), {}]), "a", "NodeAffinity"),
             (json!([zone("1")]), "b", "TaintToleration"),
         ] {
@@ -346,7 +404,11 @@ mod tests {
             let tolerations = json!([{"key": tolerated, "operator": "Exists"}]);
             let pod = json!({"spec": {"affinity": {"nodeAffinity": affinity}, "tolerations": tolerations}});
             let outcome = Allocations::default().admit(Pod::of(&pod), Node::of(&node), &[]);
-            assert_eq!(outcome.err().map(|kill| kill.reason).unwrap_or_default(), expected, "{pod}");
+            assert_eq!(
+                outcome.err().map(|kill| kill.reason).unwrap_or_default(),
+                expected,
+                "{pod}"
+            );
         }
     }
 
@@ -354,8 +416,10 @@ mod tests {
     fn a_critical_pod_preempts_few_pods_of_the_lowest_class() {
         const CRITICAL: i64 = 2_000_000_000;
         let pod = |uid: &str, priority: i64, cpu: &str, is_guaranteed: bool| {
-            let amounts = if cpu.is_empty() { json!({}) } else { json!({"cpu": cpu, "memory": "1Mi"}) };
-            let resources = json!({"requests": amounts, "limits": (is_guaranteed.then_some(&amounts))});
+            let amounts =
+                if cpu.is_empty() { json!({}) } else { json!({"cpu": cpu, "memory": "1Mi"}) };
+            let resources =
+                json!({"requests": amounts, "limits": (is_guaranteed.then_some(&amounts))});
             let spec = json!({"priority": priority, "containers": [{"resources": resources}]});
             Pod::from_json(json!({"metadata": {"uid": uid}, "spec": spec}))
         };
@@ -377,12 +441,20 @@ mod tests {
             (CRITICAL, "7", "9", "UnexpectedAdmissionError"),
             (CRITICAL + 1000, "7", "9", "critical large small"),
         ] {
-            let node =
-                Node::from_json(json!({"status": {"allocatable": {"cpu": "10", "memory": "1Gi", "pods": pods_max}}}));
+            let node = Node::from_json(
+                json!({"status": {"allocatable": {"cpu": "10", "memory": "1Gi", "pods": pods_max}}}),
+            );
             let mut allocations = Allocations::default();
             running.iter().for_each(|pod| allocations.insert(pod));
-            let shown = match allocations.admit_preempting(&pod("new", priority, cpu, false), &node, &[], &running) {
-                Ok(victims) => victims.iter().map(|pod| pod.metadata().uid()).collect::<Vec<_>>().join(" "),
+            let shown = match allocations.admit_preempting(
+                &pod("new", priority, cpu, false),
+                &node,
+                &[],
+                &running,
+            ) {
+                Ok(victims) => {
+                    victims.iter().map(|pod| pod.metadata().uid()).collect::<Vec<_>>().join(" ")
+                }
                 Err(kill) => kill.reason,
             };
             assert_eq!(shown, expected, "{cpu} CPUs at priority {priority}");

@@ -15,11 +15,16 @@ use crate::sync::Kill;
 /// The pod to evict, of pods with their usage: first those above their request, then by priority, then by the excess.
 pub fn victim(signal: Signal, pods: &[(Pod, i64)]) -> Option<(&Pod, Kill)> {
     let resource = signal.resource();
-    let (pod, _) = pods.iter().filter(|(pod, _)| !is_critical(pod)).min_by_key(|(pod, usage)| {
-        let excess = usage.saturating_sub(pod_requests(pod).get(resource).copied().unwrap_or(0));
-        (excess <= 0, pod.spec().priority().unwrap_or(0), Reverse(excess))
-    })?;
-    Some((pod, Kill { disruption: true, ..evicted(format!("The node was low on resource: {resource}.")) }))
+    let (pod, _) =
+        pods.iter().filter(|(pod, _)| !is_critical(pod)).min_by_key(|(pod, usage)| {
+            let excess =
+                usage.saturating_sub(pod_requests(pod).get(resource).copied().unwrap_or(0));
+            (excess <= 0, pod.spec().priority().unwrap_or(0), Reverse(excess))
+        })?;
+    Some((
+        pod,
+        Kill { disruption: true, ..evicted(format!("The node was low on resource: {resource}.")) },
+    ))
 }
 
 /// Bytes that a pod has on the node's disk.
@@ -52,8 +57,11 @@ impl StorageUsage {
                 .then(|| format!("Usage of EmptyDir volume {name:?} exceeds the limit {limit}."))
         });
         let of_container = containers::all(pod).find_map(|container| {
-            (self.containers.get(container.name)? > amounts(container.spec.resources().limits()).get(resource)?)
-                .then(|| format!("Container {} exceeded its local ephemeral storage limit.", container.name))
+            (self.containers.get(container.name)?
+                > amounts(container.spec.resources().limits()).get(resource)?)
+            .then(|| {
+                format!("Container {} exceeded its local ephemeral storage limit.", container.name)
+            })
         });
         let of_pod = pod_limits(pod)
             .get(resource)
@@ -82,12 +90,22 @@ mod tests {
     fn pods_above_their_request_go_first_and_critical_ones_never() {
         let pod = |(name, priority, usage): (&str, i64, i64)| {
             let containers = json!([{"resources": {"requests": {"memory": "10"}}}]);
-            (Pod::from_json(json!({"name": name, "spec": {"priority": priority, "containers": containers}})), usage)
+            (
+                Pod::from_json(
+                    json!({"name": name, "spec": {"priority": priority, "containers": containers}}),
+                ),
+                usage,
+            )
         };
-        let mut pods =
-            [("critical", 2_000_000_000, 99), ("within", 0, 5), ("high", 9, 99), ("small", 1, 11), ("large", 1, 50)]
-                .map(pod)
-                .to_vec();
+        let mut pods = [
+            ("critical", 2_000_000_000, 99),
+            ("within", 0, 5),
+            ("high", 9, 99),
+            ("small", 1, 11),
+            ("large", 1, 50),
+        ]
+        .map(pod)
+        .to_vec();
         while pods.len() > 1 {
             let chosen = victim(Signal::Memory, &pods).unwrap().0.clone();
             assert_eq!(chosen, pods.pop().unwrap().0);

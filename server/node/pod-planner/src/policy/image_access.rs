@@ -42,8 +42,12 @@ impl PullRecord {
 
     /// Whether a pod with these logins may use the image under the name of a repository.
     pub fn admits(&self, repository: &str, proofs: &[Proof]) -> bool {
-        let is_shown = |known: &Proof| proofs.iter().any(|it| it.owner == known.owner || it.digest == known.digest);
-        self.0.get(repository).is_some_and(|access| access.public || access.proofs.iter().any(is_shown))
+        let is_shown = |known: &Proof| {
+            proofs.iter().any(|it| it.owner == known.owner || it.digest == known.digest)
+        };
+        self.0
+            .get(repository)
+            .is_some_and(|access| access.public || access.proofs.iter().any(is_shown))
     }
 }
 
@@ -75,8 +79,12 @@ mod tests {
 
     #[test]
     fn the_oldest_login_is_forgotten_first() {
-        let (mut record, numbered) = (PullRecord::default(), |n: usize| proof(&n.to_string(), &n.to_string()));
+        let (mut record, numbered) =
+            (PullRecord::default(), |n: usize| proof(&n.to_string(), &n.to_string()));
         (0..=PROOFS_MAX).for_each(|n| record.add("r", Some(numbered(n))));
-        assert_eq!([0, 1, PROOFS_MAX].map(|n| record.admits("r", &[numbered(n)])), [false, true, true]);
+        assert_eq!(
+            [0, 1, PROOFS_MAX].map(|n| record.admits("r", &[numbered(n)])),
+            [false, true, true]
+        );
     }
 }

@@ -22,11 +22,17 @@ fn fewest(mut candidates: Vec<&Pod>, mut lacking: Amounts) -> Vec<&Pod> {
     while !lacking.is_empty() {
         let rank = |pod: &Pod| {
             let (left, requests) = (remaining(&lacking, &[pod]), pod_requests(pod));
-            let distance: f64 = left.iter().map(|(name, left)| (*left as f64 / lacking[name] as f64).powi(2)).sum();
+            let distance: f64 =
+                left.iter().map(|(name, left)| (*left as f64 / lacking[name] as f64).powi(2)).sum();
             // Floats that are not negative have the order of their bits.
-            (distance.abs().to_bits(), ["memory", "cpu"].map(|name| requests.get(name).copied().unwrap_or(0)))
+            (
+                distance.abs().to_bits(),
+                ["memory", "cpu"].map(|name| requests.get(name).copied().unwrap_or(0)),
+            )
         };
-        let Some(best) = (0..candidates.len()).min_by_key(|index| rank(candidates[*index])) else { break };
+        let Some(best) = (0..candidates.len()).min_by_key(|index| rank(candidates[*index])) else {
+            break;
+        };
         lacking = remaining(&lacking, &[candidates[best]]);
         chosen.push(candidates.remove(best));
     }
@@ -39,7 +45,9 @@ pub(super) fn victims<'a>(
     mut others: Vec<&'a Pod>,
     lacking: &Amounts,
 ) -> Result<Vec<&'a Pod>, Amounts> {
-    let outranked = |other: &Pod| critical.spec().priority().zip(other.spec().priority()).is_some_and(|(a, b)| a > b);
+    let outranked = |other: &Pod| {
+        critical.spec().priority().zip(other.spec().priority()).is_some_and(|(a, b)| a > b)
+    };
     others.retain(|other| !is_critical(other) || outranked(other));
     let unmet = remaining(lacking, &others);
     if !unmet.is_empty() {

@@ -25,7 +25,8 @@ pub enum Signal {
 }
 
 impl Signal {
-    const ALL: [Self; 6] = [Self::Memory, Self::Disk, Self::Inodes, Self::ImageDisk, Self::ImageInodes, Self::Pids];
+    const ALL: [Self; 6] =
+        [Self::Memory, Self::Disk, Self::Inodes, Self::ImageDisk, Self::ImageInodes, Self::Pids];
 
     /// Its name in thresholds.
     pub fn name(self) -> &'static str {
@@ -103,14 +104,23 @@ pub struct Threshold {
 impl Threshold {
     /// Reads a signal and an amount with a sign between them.
     pub fn parse(text: &str, sign: char) -> Result<Self, String> {
-        let (name, given) =
-            text.split_once(sign).ok_or_else(|| format!("expected the form memory.available{sign}100Mi"))?;
+        let (name, given) = text
+            .split_once(sign)
+            .ok_or_else(|| format!("expected the form memory.available{sign}100Mi"))?;
         let amount = match given.strip_suffix('%') {
-            Some(percent) => percent.parse().ok().filter(|p| (0.0..=100.0).contains(p)).map(Portion::Percent),
-            None => Quantity::parse(given).filter(|amount| amount.sign().is_ge()).map(Portion::Quantity),
+            Some(percent) => {
+                percent.parse().ok().filter(|p| (0.0..=100.0).contains(p)).map(Portion::Percent)
+            }
+            None => {
+                Quantity::parse(given).filter(|amount| amount.sign().is_ge()).map(Portion::Quantity)
+            }
         };
         let signal = name.parse()?;
-        Ok(Self { signal, amount: amount.ok_or_else(|| format!("{given} is neither a quantity nor a percentage"))? })
+        Ok(Self {
+            signal,
+            amount: amount
+                .ok_or_else(|| format!("{given} is neither a quantity nor a percentage"))?,
+        })
     }
 
     /// How much of a capacity must stay available.
@@ -184,17 +194,26 @@ impl Monitor {
     pub fn new(settings: Settings<'_>) -> Result<Self, String> {
         let rule = |threshold: &Threshold, grace, pod_grace_s| Rule {
             threshold: *threshold,
-            reclaim: settings.minimum_reclaim.iter().rfind(|reclaim| reclaim.signal == threshold.signal).copied(),
+            reclaim: settings
+                .minimum_reclaim
+                .iter()
+                .rfind(|reclaim| reclaim.signal == threshold.signal)
+                .copied(),
             grace,
             pod_grace_s,
             crossed_since: None,
             is_due: false,
         };
-        let mut rules: Vec<_> = settings.hard.iter().map(|threshold| rule(threshold, Duration::ZERO, 0)).collect();
+        let mut rules: Vec<_> =
+            settings.hard.iter().map(|threshold| rule(threshold, Duration::ZERO, 0)).collect();
         for threshold in settings.soft {
-            let Some((_, grace)) = settings.grace_periods.iter().rfind(|(signal, _)| *signal == threshold.signal)
+            let Some((_, grace)) =
+                settings.grace_periods.iter().rfind(|(signal, _)| *signal == threshold.signal)
             else {
-                return Err(format!("the soft eviction threshold {} has no grace period", threshold.signal.name()));
+                return Err(format!(
+                    "the soft eviction threshold {} has no grace period",
+                    threshold.signal.name()
+                ));
             };
             rules.push(rule(threshold, *grace, settings.max_pod_grace_s));
         }
@@ -203,21 +222,31 @@ impl Monitor {
     }
 
     /// Takes the capacity and the available amount of each signal at a time, and returns the shortage to relieve first.
-    pub fn observe(&mut self, now: Duration, measure: impl Fn(Signal) -> (i64, i64)) -> Option<Shortage> {
+    pub fn observe(
+        &mut self,
+        now: Duration,
+        measure: impl Fn(Signal) -> (i64, i64),
+    ) -> Option<Shortage> {
         let mut first = None;
         self.last_crossed.retain(|_, at| now.saturating_sub(*at) < self.transition);
         for rule in &mut self.rules {
             let signal = rule.threshold.signal;
             let (capacity, available) = measure(signal);
             let minimum = rule.threshold.reserve(capacity);
-            let target = minimum.saturating_add(rule.reclaim.map_or(0, |reclaim| reclaim.reserve(capacity)));
+            let target =
+                minimum.saturating_add(rule.reclaim.map_or(0, |reclaim| reclaim.reserve(capacity)));
             let is_crossed = capacity > 0 && available < if rule.is_due { target } else { minimum };
             rule.crossed_since = is_crossed.then(|| rule.crossed_since.unwrap_or(now));
-            rule.is_due = rule.crossed_since.is_some_and(|since| now.saturating_sub(since) >= rule.grace);
+            rule.is_due =
+                rule.crossed_since.is_some_and(|since| now.saturating_sub(since) >= rule.grace);
             if is_crossed {
                 self.last_crossed.insert(signal.condition(), now);
             }
-            first = first.or(rule.is_due.then_some(Shortage { signal, target, pod_grace_s: rule.pod_grace_s }));
+            first = first.or(rule.is_due.then_some(Shortage {
+                signal,
+                target,
+                pod_grace_s: rule.pod_grace_s,
+            }));
         }
         first
     }
@@ -247,7 +276,11 @@ mod tests {
             ("cpu<1", None),
             ("memory.available", None),
         ] {
-            assert_eq!(text.parse::<Threshold>().ok().map(|threshold| threshold.reserve(200)), reserve, "{text}");
+            assert_eq!(
+                text.parse::<Threshold>().ok().map(|threshold| threshold.reserve(200)),
+                reserve,
+                "{text}"
+            );
         }
     }
 
@@ -277,7 +310,11 @@ mod tests {
             (90, 52, false, None),
         ] {
             let found = monitor.observe(Duration::from_secs(second), |_| (100, available));
-            assert_eq!(found.map(|shortage| (shortage.target, shortage.pod_grace_s)), eviction, "{second}");
+            assert_eq!(
+                found.map(|shortage| (shortage.target, shortage.pod_grace_s)),
+                eviction,
+                "{second}"
+            );
             assert_eq!(monitor.conditions().contains("MemoryPressure"), pressure, "{second}");
         }
     }
@@ -286,14 +323,17 @@ mod tests {
     fn memory_is_relieved_first_and_an_unknown_capacity_never() {
         let hard = thresholds("pid.available<5,nodefs.inodesFree<5,memory.available<5");
         let mut monitor = Monitor::new(Settings { hard: &hard, ..Settings::default() }).unwrap();
-        let found = monitor.observe(Duration::ZERO, |signal| (if signal == Signal::Inodes { 0 } else { 9 }, 0));
+        let found = monitor
+            .observe(Duration::ZERO, |signal| (if signal == Signal::Inodes { 0 } else { 9 }, 0));
         assert_eq!(found.map(|shortage| shortage.signal), Some(Signal::Memory));
         assert_eq!(monitor.conditions(), ["MemoryPressure", "PIDPressure"].into());
     }
 
     #[test]
     fn a_soft_threshold_needs_a_grace_period() {
-        let error = Monitor::new(Settings { soft: &thresholds("pid.available<5"), ..Settings::default() }).unwrap_err();
+        let error =
+            Monitor::new(Settings { soft: &thresholds("pid.available<5"), ..Settings::default() })
+                .unwrap_err();
         assert_eq!(error, "the soft eviction threshold pid.available has no grace period");
     }
 }

@@ -77,10 +77,16 @@ impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ImageThreshold => f.write_str("the disk has exceeded --image-gc-high-threshold"),
-            Self::VolumeThreshold { .. } => f.write_str("the disk has exceeded --deleted-volumes-high-threshold"),
+            Self::VolumeThreshold { .. } => {
+                f.write_str("the disk has exceeded --deleted-volumes-high-threshold")
+            }
             Self::VolumeDisk => f.write_str("the disk of the local volumes is nearly full"),
-            Self::MasterReserve { .. } => f.write_str("the master's disk is close to its --disk-reserve"),
-            Self::Eviction(signal) => write!(f, "{} is below its eviction threshold", signal.name()),
+            Self::MasterReserve { .. } => {
+                f.write_str("the master's disk is close to its --disk-reserve")
+            }
+            Self::Eviction(signal) => {
+                write!(f, "{} is below its eviction threshold", signal.name())
+            }
         }
     }
 }
@@ -97,15 +103,25 @@ pub struct Goal {
 impl Goal {
     /// The goal of image collection, if the disk is above the threshold.
     pub fn of_images(capacity: i64, available: i64, threshold_percent: u8) -> Option<Self> {
-        let target = available_at(capacity, threshold_percent.saturating_sub(IMAGE_HYSTERESIS_PERCENT));
-        (available < available_at(capacity, threshold_percent)).then_some(Self { cause: Cause::ImageThreshold, target })
+        let target =
+            available_at(capacity, threshold_percent.saturating_sub(IMAGE_HYSTERESIS_PERCENT));
+        (available < available_at(capacity, threshold_percent))
+            .then_some(Self { cause: Cause::ImageThreshold, target })
     }
 
     /// The goal of a user's threshold for deleted volumes.
-    pub fn of_volumes(capacity: i64, available: i64, threshold_percent: u8, image_threshold_percent: u8) -> Self {
+    pub fn of_volumes(
+        capacity: i64,
+        available: i64,
+        threshold_percent: u8,
+        image_threshold_percent: u8,
+    ) -> Self {
         let spares_images = image_threshold_percent > IMAGE_THRESHOLD_PERCENT
             && available >= available_at(capacity, image_threshold_percent);
-        Self { cause: Cause::VolumeThreshold { spares_images }, target: available_at(capacity, threshold_percent) }
+        Self {
+            cause: Cause::VolumeThreshold { spares_images },
+            target: available_at(capacity, threshold_percent),
+        }
     }
 
     /// The goal of a master's disk: one and a half reserves. Its backups leave that much free, and it resumes writes with less.
@@ -176,7 +192,8 @@ mod tests {
             idle: Duration::from_secs(idle_s),
         });
         let mut removed = Vec::new();
-        while let Some(next) = goal.next(all.iter().filter(|it| !removed.contains(&it.id)).cloned()) {
+        while let Some(next) = goal.next(all.iter().filter(|it| !removed.contains(&it.id)).cloned())
+        {
             removed.push(next.id);
         }
         removed.join(" ")
@@ -184,7 +201,8 @@ mod tests {
 
     #[test]
     fn each_cause_takes_its_part_of_one_order() {
-        let everything = "old previous fresh containers old-import new-import old-volume new-volume";
+        let everything =
+            "old previous fresh containers old-import new-import old-volume new-volume";
         let images_and_volumes = "old previous fresh old-volume new-volume";
         for (goal, expected) in [
             (EVICTION, everything),
@@ -201,12 +219,23 @@ mod tests {
 
     #[test]
     fn targets_follow_from_the_thresholds() {
-        for (available, percent, target) in
-            [(150, 85, None), (149, 85, Some(200)), (299, 70, Some(350)), (999, 0, Some(1000)), (0, 100, None)]
-        {
-            assert_eq!(Goal::of_images(1000, available, percent).map(|goal| goal.target), target, "{percent}");
+        for (available, percent, target) in [
+            (150, 85, None),
+            (149, 85, Some(200)),
+            (299, 70, Some(350)),
+            (999, 0, Some(1000)),
+            (0, 100, None),
+        ] {
+            assert_eq!(
+                Goal::of_images(1000, available, percent).map(|goal| goal.target),
+                target,
+                "{percent}"
+            );
         }
-        assert_eq!([0, 80, 100].map(|percent| Goal::of_volumes(1000, 0, percent, 85).target), [1000, 200, 0]);
+        assert_eq!(
+            [0, 80, 100].map(|percent| Goal::of_volumes(1000, 0, percent, 85).target),
+            [1000, 200, 0]
+        );
         assert_eq!([100, i64::MAX].map(|bytes| Goal::of_master(bytes).target), [150, i64::MAX]);
     }
 

@@ -81,22 +81,37 @@ impl Claim {
     /// # Errors
     /// When it is not allocated, or not for this pod.
     pub fn of(pod: &Pod, claim: &ResourceClaim) -> Result<Self, String> {
-        let (metadata, pod_name, pod_uid) = (claim.metadata(), pod.metadata().name(), pod.metadata().uid());
-        let [uid, name, namespace] = [metadata.uid(), metadata.name(), metadata.namespace()].map(str::to_owned);
-        let from_template = pod.status().resource_claim_statuses().iter().any(|it| it.resource_claim_name() == name);
-        let is_owned =
-            metadata.owner_references().iter().any(|it| it.controller() == Some(true) && it.uid() == pod_uid);
+        let (metadata, pod_name, pod_uid) =
+            (claim.metadata(), pod.metadata().name(), pod.metadata().uid());
+        let [uid, name, namespace] =
+            [metadata.uid(), metadata.name(), metadata.namespace()].map(str::to_owned);
+        let from_template = pod
+            .status()
+            .resource_claim_statuses()
+            .iter()
+            .any(|it| it.resource_claim_name() == name);
+        let is_owned = metadata
+            .owner_references()
+            .iter()
+            .any(|it| it.controller() == Some(true) && it.uid() == pod_uid);
         if from_template && !is_owned {
             return Err(format!(
                 "ResourceClaim {namespace}/{name} was not created for Pod {namespace}/{pod_name} (Pod is not owner)"
             ));
         }
         if claim.status().reserved_for().iter().all(|consumer| consumer.uid() != pod_uid) {
-            return Err(format!("pod {pod_name} ({pod_uid}) is not allowed to use ResourceClaim {name} ({uid})"));
+            return Err(format!(
+                "pod {pod_name} ({pod_uid}) is not allowed to use ResourceClaim {name} ({uid})"
+            ));
         }
-        let allocation = claim.status().allocation().present().ok_or(format!("ResourceClaim {name}: not allocated"))?;
+        let allocation = claim
+            .status()
+            .allocation()
+            .present()
+            .ok_or(format!("ResourceClaim {name}: not allocated"))?;
         let results = allocation.devices().results().iter();
-        let drivers = results.map(|result| (result.driver().to_owned(), DriverState::default())).collect();
+        let drivers =
+            results.map(|result| (result.driver().to_owned(), DriverState::default())).collect();
         Ok(Self {
             uid,
             name,
@@ -114,14 +129,14 @@ impl Claim {
 
     /// Its devices for a request, each with its driver. The empty request means all.
     pub fn devices<'a>(&'a self, request: &'a str) -> impl Iterator<Item = (&'a str, &'a Device)> {
-        let all = self
-            .drivers
-            .iter()
-            .flat_map(|(name, it)| it.devices.iter().flatten().map(|device| (name.as_str(), device)));
+        let all = self.drivers.iter().flat_map(|(name, it)| {
+            it.devices.iter().flatten().map(|device| (name.as_str(), device))
+        });
         all.filter(move |(_, device)| {
             let requests = device.requests.as_deref().unwrap_or_default();
             // A driver may name the subrequest that was chosen: `request/subrequest`.
-            let is_meant = |name: &String| name == request || name.split('/').next() == Some(request);
+            let is_meant =
+                |name: &String| name == request || name.split('/').next() == Some(request);
             request.is_empty() || requests.is_empty() || requests.iter().any(is_meant)
         })
     }
@@ -133,8 +148,10 @@ fn claim_name<'a>(pod: &'a Pod, entry: &'a PodResourceClaim) -> Result<Option<&'
         return Ok(Some(entry.resource_claim_name()));
     }
     let (namespace, name) = (pod.metadata().namespace(), pod.metadata().name());
-    let status = pod.status().resource_claim_statuses().iter().find(|status| status.name() == entry.name());
-    let status = status.ok_or(format!("pod \"{namespace}/{name}\": ResourceClaim not created yet"))?;
+    let status =
+        pod.status().resource_claim_statuses().iter().find(|status| status.name() == entry.name());
+    let status =
+        status.ok_or(format!("pod \"{namespace}/{name}\": ResourceClaim not created yet"))?;
     Ok(Some(status.resource_claim_name()).filter(|name| !name.is_empty()))
 }
 
@@ -174,11 +191,14 @@ impl Claims {
     /// # Errors
     /// When one has not been made from its template yet.
     pub fn missing(&self, pod: &Pod) -> Result<BTreeSet<String>, String> {
-        let mut names = BTreeSet::from([pod.status().extended_resource_claim_status().resource_claim_name()]);
+        let mut names =
+            BTreeSet::from([pod.status().extended_resource_claim_status().resource_claim_name()]);
         for entry in pod.spec().resource_claims() {
             names.extend(claim_name(pod, entry)?);
         }
-        names.retain(|name| !name.is_empty() && self.of_pod(pod.metadata().uid()).all(|claim| claim.name != *name));
+        names.retain(|name| {
+            !name.is_empty() && self.of_pod(pod.metadata().uid()).all(|claim| claim.name != *name)
+        });
         Ok(names.into_iter().map(str::to_owned).collect())
     }
 
@@ -188,9 +208,15 @@ impl Claims {
     /// When the claim, or an earlier one of its name, must be unprepared first.
     pub fn record(&mut self, claim: Claim) -> Result<(), String> {
         let name = &claim.name;
-        match self.all.iter_mut().find(|known| known.namespace == claim.namespace && known.name == *name) {
+        match self
+            .all
+            .iter_mut()
+            .find(|known| known.namespace == claim.namespace && known.name == *name)
+        {
             Some(Claim { uid, .. }) if *uid != claim.uid => {
-                return Err(format!("old ResourceClaim with same name {name} and different UID {uid} still exists"));
+                return Err(format!(
+                    "old ResourceClaim with same name {name} and different UID {uid} still exists"
+                ));
             }
             Some(known) if known.stage == Stage::Unpreparing => {
                 return Err(format!("ResourceClaim {name} is being unprepared"));
@@ -249,14 +275,23 @@ impl Claims {
     }
 
     /// The claims that a container uses, each with the request that it names.
-    pub fn used_by<'a>(&'a self, pod: &'a Pod, container: Container<'a>) -> Vec<(&'a Claim, &'a str)> {
+    pub fn used_by<'a>(
+        &'a self,
+        pod: &'a Pod,
+        container: Container<'a>,
+    ) -> Vec<(&'a Claim, &'a str)> {
         let named = container.spec.resources().claims().iter();
-        let mut used: Vec<_> = named.filter_map(|it| Some((self.find(pod, it.name())?, it.request()))).collect();
+        let mut used: Vec<_> =
+            named.filter_map(|it| Some((self.find(pod, it.name())?, it.request()))).collect();
         let extended = pod.status().extended_resource_claim_status();
-        if let Some(claim) =
-            self.of_pod(pod.metadata().uid()).find(|claim| claim.name == extended.resource_claim_name())
+        if let Some(claim) = self
+            .of_pod(pod.metadata().uid())
+            .find(|claim| claim.name == extended.resource_claim_name())
         {
-            let mappings = extended.request_mappings().iter().filter(|it| it.container_name() == container.name);
+            let mappings = extended
+                .request_mappings()
+                .iter()
+                .filter(|it| it.container_name() == container.name);
             used.extend(mappings.map(|mapping| (claim, mapping.request_name())));
         }
         used
@@ -264,7 +299,10 @@ impl Claims {
 
     /// The CDI devices of a container.
     pub fn cdi_devices(&self, pod: &Pod, container: Container<'_>) -> Vec<String> {
-        let devices = self.used_by(pod, container).into_iter().flat_map(|(claim, request)| claim.devices(request));
+        let devices = self
+            .used_by(pod, container)
+            .into_iter()
+            .flat_map(|(claim, request)| claim.devices(request));
         devices.flat_map(|(_, device)| device.cdi_ids.iter().flatten().cloned()).collect()
     }
 
@@ -274,7 +312,8 @@ impl Claims {
             health.message.truncate(health.message.floor_char_boundary(MESSAGE_MAX_BYTES - 3));
             health.message += "...";
         }
-        let holds_s = if health.holds_s > 0 { health.holds_s.min(i32::MAX.into()) } else { HEALTH_HOLDS_S };
+        let holds_s =
+            if health.holds_s > 0 { health.holds_s.min(i32::MAX.into()) } else { HEALTH_HOLDS_S };
         self.health.insert(device, (health, now_us + holds_s * 1_000_000));
     }
 
@@ -296,13 +335,22 @@ impl Claims {
         let mut statuses = Vec::new();
         for named in container.spec.resources().claims() {
             let mut resources = BTreeMap::new();
-            for (driver, device) in self.find(pod, named.name()).into_iter().flat_map(|it| it.devices(named.request()))
+            for (driver, device) in
+                self.find(pod, named.name()).into_iter().flat_map(|it| it.devices(named.request()))
             {
                 let key = [driver.to_owned(), device.pool.clone(), device.name.clone()];
-                let id = device.cdi_ids.iter().flatten().next().cloned().unwrap_or_else(|| key.join("/"));
+                let id = device
+                    .cdi_ids
+                    .iter()
+                    .flatten()
+                    .next()
+                    .cloned()
+                    .unwrap_or_else(|| key.join("/"));
                 let report = self.health.get(&key).map(|(report, _)| report);
-                let mut entry =
-                    typed!(ResourceHealth { resource_id: id, health: report.map_or("Unknown", |it| it.status) });
+                let mut entry = typed!(ResourceHealth {
+                    resource_id: id,
+                    health: report.map_or("Unknown", |it| it.status)
+                });
                 if let Some(report) = report.filter(|report| !report.message.is_empty()) {
                     entry.set_message(&report.message);
                 }
@@ -311,7 +359,8 @@ impl Claims {
             if !resources.is_empty() {
                 let name = format!("claim:{}/{}", named.name(), named.request());
                 let resources = Vec::from_iter(resources.into_values());
-                statuses.push(typed!(ResourceStatus { name: name.trim_end_matches('/'), resources }));
+                statuses
+                    .push(typed!(ResourceStatus { name: name.trim_end_matches('/'), resources }));
             }
         }
         statuses

@@ -98,10 +98,12 @@ impl CpuPool {
         let mut pool = Self { places, reserved: named, options, assigned: BTreeMap::new() };
         let all: CpuSet = pool.places.keys().copied().collect();
         if pool.reserved.is_empty() {
-            pool.reserved = pool.take(&all, usize::try_from(reserved_milli).unwrap_or(0).div_ceil(1000))?;
+            pool.reserved =
+                pool.take(&all, usize::try_from(reserved_milli).unwrap_or(0).div_ceil(1000))?;
         }
         if pool.reserved.is_empty() {
-            return Err("the static CPU policy needs --reserved-cpus, or cpu in --system-reserved".to_owned());
+            return Err("the static CPU policy needs --reserved-cpus, or cpu in --system-reserved"
+                .to_owned());
         }
         if !pool.reserved.is_subset(&all) {
             return Err(format!(
@@ -119,14 +121,21 @@ impl CpuPool {
     }
 
     fn free(&self) -> CpuSet {
-        self.assigned.values().flat_map(BTreeMap::values).fold(self.allocatable(), |free, held| &free - held)
+        self.assigned
+            .values()
+            .flat_map(BTreeMap::values)
+            .fold(self.allocatable(), |free, held| &free - held)
     }
 
     /// The CPUs of all containers that have none of their own.
     pub fn shared(&self) -> CpuSet {
         let free = self.free();
         // An empty set would mean all CPUs to the runtime.
-        if self.options.strict_reservation && !free.is_empty() { free } else { &free | &self.reserved }
+        if self.options.strict_reservation && !free.is_empty() {
+            free
+        } else {
+            &free | &self.reserved
+        }
     }
 
     /// The CPUs that a container has for itself.
@@ -168,7 +177,12 @@ impl CpuPool {
     pub(super) fn demand(&self, pod: &Pod, container: &str, count: usize) -> Demand {
         let nodes = |cpus: CpuSet| cpus.into_iter().map(|cpu| self.nodes(cpu)).collect();
         let all = nodes(self.places.keys().copied().collect());
-        Demand { count, all, free: nodes(self.free()), reusable: nodes(self.reusable(pod, container)) }
+        Demand {
+            count,
+            all,
+            free: nodes(self.free()),
+            reusable: nodes(self.reusable(pod, container)),
+        }
     }
 
     /// Gives a container its CPUs, as many as possible on the nodes of `affinity`.
@@ -186,14 +200,20 @@ impl CpuPool {
         if self.options.whole_cores {
             available = self.whole_cores(available, count).map_err(Refusal::SplitCore)?;
         }
-        let aligned: CpuSet =
-            available.iter().copied().filter(|cpu| self.nodes(*cpu) & affinity.unwrap_or(0) != 0).collect();
+        let aligned: CpuSet = available
+            .iter()
+            .copied()
+            .filter(|cpu| self.nodes(*cpu) & affinity.unwrap_or(0) != 0)
+            .collect();
         let (from, first) = match aligned.len() {
             enough if enough >= count => (aligned, CpuSet::new()),
             _ => (&available - &aligned, aligned),
         };
         let cpus = &self.take(&from, count - first.len()).map_err(Refusal::TooFew)? | &first;
-        self.assigned.entry(pod.metadata().uid().to_owned()).or_default().insert(container.name.to_owned(), cpus);
+        self.assigned
+            .entry(pod.metadata().uid().to_owned())
+            .or_default()
+            .insert(container.name.to_owned(), cpus);
         Ok(())
     }
 
@@ -201,7 +221,9 @@ impl CpuPool {
     fn whole_cores(&self, mut available: CpuSet, count: usize) -> Result<CpuSet, String> {
         let cores: BTreeSet<_> = self.places.values().map(|place| place.core).collect();
         let threads = self.places.len() / cores.len();
-        available.retain(|cpu| self.reserved.iter().all(|other| self.places[other].core != self.places[cpu].core));
+        available.retain(|cpu| {
+            self.reserved.iter().all(|other| self.places[other].core != self.places[cpu].core)
+        });
         match available.len() {
             _ if !count.is_multiple_of(threads) => {
                 Err(format!("requested {count} cpus not multiple cpus per core = {threads}"))
@@ -221,7 +243,8 @@ impl CpuPool {
                 "not enough cpus available to satisfy request: requested={count}, available={available}"
             ));
         }
-        let distinct = |of: fn(&Place) -> u32| self.places.values().map(of).collect::<BTreeSet<_>>().len();
+        let distinct =
+            |of: fn(&Place) -> u32| self.places.values().map(of).collect::<BTreeSet<_>>().len();
         let sockets_hold_nodes = distinct(|place| place.socket) < distinct(|place| place.node);
         // The groups of a CPU, from the largest to the CPU itself.
         let groups = |cpu: u32| match self.places[&cpu] {
@@ -239,10 +262,16 @@ impl CpuPool {
             let left = available - &taken;
             let (free, mut order) = (sizes(&left), Vec::from_iter(left));
             order.sort_by_cached_key(|cpu| {
-                groups(*cpu).into_iter().enumerate().map(|group| (free[&group], group.1)).collect::<Vec<_>>()
+                groups(*cpu)
+                    .into_iter()
+                    .enumerate()
+                    .map(|group| (free[&group], group.1))
+                    .collect::<Vec<_>>()
             });
             for cpus in order.chunk_by(|a, b| groups(*a)[level] == groups(*b)[level]) {
-                if cpus.len() == whole[&(level, groups(cpus[0])[level])] && taken.len() + cpus.len() <= count {
+                if cpus.len() == whole[&(level, groups(cpus[0])[level])]
+                    && taken.len() + cpus.len() <= count
+                {
                     taken.extend(cpus);
                 }
             }
@@ -258,7 +287,11 @@ impl CpuPool {
         Checkpoint {
             policy_name: "static".to_owned(),
             default_cpu_set: format(&self.shared()),
-            entries: self.assigned.iter().map(|(uid, of_pod)| (uid.clone(), shown(of_pod))).collect(),
+            entries: self
+                .assigned
+                .iter()
+                .map(|(uid, of_pod)| (uid.clone(), shown(of_pod)))
+                .collect(),
         }
     }
 
@@ -267,7 +300,9 @@ impl CpuPool {
         let allocatable = self.allocatable();
         for (uid, of_pod) in checkpoint.entries {
             for (container, cpus) in of_pod {
-                if let Some(cpus) = parse(&cpus).filter(|cpus| !cpus.is_empty() && cpus.is_subset(&allocatable)) {
+                if let Some(cpus) =
+                    parse(&cpus).filter(|cpus| !cpus.is_empty() && cpus.is_subset(&allocatable))
+                {
                     self.assigned.entry(uid.clone()).or_default().insert(container, cpus);
                 }
             }

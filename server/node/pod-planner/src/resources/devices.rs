@@ -52,7 +52,9 @@ pub struct Resource {
 impl Resource {
     /// The devices that are allocatable.
     pub fn healthy(&self) -> impl Iterator<Item = (&String, &Device)> {
-        self.devices.iter().filter(|(_, device)| device.healthy && self.presence == Presence::Connected)
+        self.devices
+            .iter()
+            .filter(|(_, device)| device.healthy && self.presence == Presence::Connected)
     }
 
     fn expires_us(&self) -> Option<i64> {
@@ -63,7 +65,9 @@ impl Resource {
     }
 
     fn nodes(&self, id: &str) -> Mask {
-        self.devices.get(id).map_or(0, |device| device.nodes.iter().fold(0, |mask, node| mask | numa::bit(*node)))
+        self.devices
+            .get(id)
+            .map_or(0, |device| device.nodes.iter().fold(0, |mask, node| mask | numa::bit(*node)))
     }
 }
 
@@ -136,7 +140,9 @@ pub struct DevicePool {
 impl DevicePool {
     /// Records that the last plugin of a resource has gone: its devices are no longer allocatable.
     pub fn disconnect(&mut self, resource: &str, now_us: i64) {
-        if let Some(resource) = self.resources.get_mut(resource).filter(|it| it.presence == Presence::Connected) {
+        if let Some(resource) =
+            self.resources.get_mut(resource).filter(|it| it.presence == Presence::Connected)
+        {
             resource.presence = Presence::Disconnected(now_us + GRACE_US);
         }
     }
@@ -147,18 +153,29 @@ impl DevicePool {
     }
 
     pub(super) fn expire(&mut self, now_us: i64) {
-        for resource in self.resources.values_mut().filter(|it| it.expires_us().is_some_and(|at_us| at_us <= now_us)) {
+        for resource in self
+            .resources
+            .values_mut()
+            .filter(|it| it.expires_us().is_some_and(|at_us| at_us <= now_us))
+        {
             (resource.presence, resource.devices) = (Presence::Gone, BTreeMap::new());
         }
     }
 
     /// Capacity and allocatable of each resource.
     pub fn counts(&self) -> BTreeMap<String, (usize, usize)> {
-        self.resources.iter().map(|(name, it)| (name.clone(), (it.devices.len(), it.healthy().count()))).collect()
+        self.resources
+            .iter()
+            .map(|(name, it)| (name.clone(), (it.devices.len(), it.healthy().count())))
+            .collect()
     }
 
     /// The grants of a container.
-    pub fn grants<'a>(&'a self, uid: &'a str, container: &'a str) -> impl Iterator<Item = &'a Grant> {
+    pub fn grants<'a>(
+        &'a self,
+        uid: &'a str,
+        container: &'a str,
+    ) -> impl Iterator<Item = &'a Grant> {
         self.grants.iter().filter(move |grant| grant.uid == uid && grant.container == container)
     }
 
@@ -175,8 +192,12 @@ impl DevicePool {
         let mappings = pod.status().extended_resource_claim_status().request_mappings();
         let is_missing = |name: &str| {
             self.resources.contains_key(name)
-                && self.grants(pod.metadata().uid(), container.name).all(|grant| grant.resource != name)
-                && !mappings.iter().any(|it| it.container_name() == container.name && it.resource_name() == name)
+                && self
+                    .grants(pod.metadata().uid(), container.name)
+                    .all(|grant| grant.resource != name)
+                && !mappings
+                    .iter()
+                    .any(|it| it.container_name() == container.name && it.resource_name() == name)
         };
         let limits = amounts(container.spec.resources().limits()).into_iter();
         let wanted = limits.filter(|(name, count)| *count > 0 && is_missing(name));
@@ -184,13 +205,22 @@ impl DevicePool {
     }
 
     fn free(&self, resource: &str) -> Vec<String> {
-        let held: BTreeSet<_> = self.grants.iter().filter(|it| it.resource == resource).flat_map(Grant::ids).collect();
-        self.resources[resource].healthy().map(|(id, _)| id).filter(|id| !held.contains(*id)).cloned().collect()
+        let held: BTreeSet<_> =
+            self.grants.iter().filter(|it| it.resource == resource).flat_map(Grant::ids).collect();
+        self.resources[resource]
+            .healthy()
+            .map(|(id, _)| id)
+            .filter(|id| !held.contains(*id))
+            .cloned()
+            .collect()
     }
 
     fn reusable(&self, pod: &Pod, container: &str, resource: &str) -> Vec<String> {
         let held = |name: &str| {
-            self.grants(pod.metadata().uid(), name).filter(|it| it.resource == resource).flat_map(Grant::ids).collect()
+            self.grants(pod.metadata().uid(), name)
+                .filter(|it| it.resource == resource)
+                .flat_map(Grant::ids)
+                .collect()
         };
         Vec::from_iter(sharing::reusable(pod, container, held))
     }
@@ -199,7 +229,12 @@ impl DevicePool {
         let resource = &self.resources[name];
         let nodes = |ids: Vec<String>| ids.iter().map(|id| resource.nodes(id)).collect();
         let all = resource.devices.keys().map(|id| resource.nodes(id)).collect();
-        Demand { count, all, free: nodes(self.free(name)), reusable: nodes(self.reusable(pod, container, name)) }
+        Demand {
+            count,
+            all,
+            free: nodes(self.free(name)),
+            reusable: nodes(self.reusable(pod, container, name)),
+        }
     }
 
     /// The devices that a container can get of a resource that it misses: those of its init containers, then those on the
@@ -214,8 +249,11 @@ impl DevicePool {
         name: &str,
         affinity: Option<Mask>,
     ) -> Result<Choice, String> {
-        let Some(resource) = self.resources.get(name).filter(|it| it.healthy().next().is_some()) else {
-            return Err(format!("no healthy devices present; cannot allocate unhealthy devices {name}"));
+        let Some(resource) = self.resources.get(name).filter(|it| it.healthy().next().is_some())
+        else {
+            return Err(format!(
+                "no healthy devices present; cannot allocate unhealthy devices {name}"
+            ));
         };
         let count = self.missing(pod, container).get(name).copied().unwrap_or(0);
         let (mut fixed, free) = (self.reusable(pod, container.name, name), self.free(name));
@@ -237,10 +275,21 @@ impl DevicePool {
     }
 
     /// Records that a container has devices.
-    pub fn grant(&mut self, uid: &str, container: &str, resource: &str, ids: &[String], answer: String) {
+    pub fn grant(
+        &mut self,
+        uid: &str,
+        container: &str,
+        resource: &str,
+        ids: &[String],
+        answer: String,
+    ) {
         let mut by_node = BTreeMap::<i64, Vec<String>>::new();
         for id in ids {
-            let nodes = self.resources.get(resource).and_then(|it| it.devices.get(id)).map(|device| &device.nodes[..]);
+            let nodes = self
+                .resources
+                .get(resource)
+                .and_then(|it| it.devices.get(id))
+                .map(|device| &device.nodes[..]);
             for node in nodes.filter(|nodes| !nodes.is_empty()).unwrap_or(&[NO_NODE]) {
                 by_node.entry(*node).or_default().push(id.clone());
             }
@@ -253,8 +302,15 @@ impl DevicePool {
     pub(super) fn health(&self, uid: &str, container: &str) -> Vec<ResourceStatus> {
         let status = |grant: &Grant| {
             let health = |id: String| {
-                let device = self.resources.get(&grant.resource).and_then(|resource| resource.devices.get(&id));
-                let health = if device.is_none_or(|device| device.healthy) { "Healthy" } else { "Unhealthy" };
+                let device = self
+                    .resources
+                    .get(&grant.resource)
+                    .and_then(|resource| resource.devices.get(&id));
+                let health = if device.is_none_or(|device| device.healthy) {
+                    "Healthy"
+                } else {
+                    "Unhealthy"
+                };
                 typed!(ResourceHealth { resource_id: id, health })
             };
             let resources: Vec<_> = grant.ids().into_iter().map(health).collect();
@@ -265,18 +321,31 @@ impl DevicePool {
 
     /// What must survive the agent.
     pub fn checkpoint(&self) -> Checkpoint {
-        let known = self.resources.iter().filter(|(_, resource)| resource.presence != Presence::Gone);
-        let registered_devices =
-            known.map(|(name, it)| (name.clone(), it.healthy().map(|(id, _)| id.clone()).collect())).collect();
-        Checkpoint { data: CheckpointData { pod_device_entries: Some(self.grants.clone()), registered_devices } }
+        let known =
+            self.resources.iter().filter(|(_, resource)| resource.presence != Presence::Gone);
+        let registered_devices = known
+            .map(|(name, it)| (name.clone(), it.healthy().map(|(id, _)| id.clone()).collect()))
+            .collect();
+        Checkpoint {
+            data: CheckpointData {
+                pod_device_entries: Some(self.grants.clone()),
+                registered_devices,
+            },
+        }
     }
 
     /// The pool of a checkpoint. No device is allocatable before its plugin has listed it again.
     pub fn restore(Checkpoint { data }: Checkpoint, now_us: i64) -> Self {
         let grants = data.pod_device_entries.unwrap_or_default();
-        let names = data.registered_devices.into_keys().chain(grants.iter().map(|grant| grant.resource.clone()));
-        let resource =
-            Resource { devices: BTreeMap::new(), presence: Presence::Expected(now_us + GRACE_US), pre_start: false };
+        let names = data
+            .registered_devices
+            .into_keys()
+            .chain(grants.iter().map(|grant| grant.resource.clone()));
+        let resource = Resource {
+            devices: BTreeMap::new(),
+            presence: Presence::Expected(now_us + GRACE_US),
+            pre_start: false,
+        };
         Self { resources: names.map(|name| (name, resource.clone())).collect(), grants }
     }
 }

@@ -29,7 +29,10 @@ pub struct Ledger {
 
 /// The rejection of a pod that cannot get its devices or CPUs.
 pub fn unexpected(cause: impl std::fmt::Display) -> Kill {
-    Kill::rejection("UnexpectedAdmissionError", format!("Allocate failed due to {cause}, which is unexpected"))
+    Kill::rejection(
+        "UnexpectedAdmissionError",
+        format!("Allocate failed due to {cause}, which is unexpected"),
+    )
 }
 
 impl Ledger {
@@ -39,20 +42,26 @@ impl Ledger {
 
     /// Whether a pod is still to get devices or CPUs.
     pub fn owes(&self, pod: &Pod) -> bool {
-        containers::all(pod).any(|it| self.missing_cpus(pod, it) > 0 || !self.devices.missing(pod, it).is_empty())
+        containers::all(pod)
+            .any(|it| self.missing_cpus(pod, it) > 0 || !self.devices.missing(pod, it).is_empty())
     }
 
     /// Whether a pod needs a plugin that has not registered since the agent started.
     pub fn expects_plugin(&self, pod: &Pod) -> bool {
-        let mut names = containers::all(pod).flat_map(|container| self.devices.missing(pod, container).into_keys());
+        let mut names = containers::all(pod)
+            .flat_map(|container| self.devices.missing(pod, container).into_keys());
         names.any(|name| matches!(self.devices.resources[&name].presence, Presence::Expected(_)))
     }
 
     /// The Node without the resources that a pod gets from plugins or by a claim. The ledger decides on those, by their ids.
     pub fn without_devices(&self, pod: &Pod, mut node: Node) -> Node {
         let mappings = pod.status().extended_resource_claim_status().request_mappings();
-        for name in
-            self.devices.resources.keys().map(String::as_str).chain(mappings.iter().map(|it| it.resource_name()))
+        for name in self
+            .devices
+            .resources
+            .keys()
+            .map(String::as_str)
+            .chain(mappings.iter().map(|it| it.resource_name()))
         {
             node.status_mut().allocatable_mut().remove(name);
         }
@@ -63,18 +72,28 @@ impl Ledger {
     ///
     /// # Errors
     /// When the policy allows none.
-    pub fn affinity(&self, pod: &Pod, container: Container<'_>, earlier: Option<Mask>) -> Result<Option<Mask>, Kill> {
+    pub fn affinity(
+        &self,
+        pod: &Pod,
+        container: Container<'_>,
+        earlier: Option<Mask>,
+    ) -> Result<Option<Mask>, Kill> {
         let whole_pod = self.alignment.whole_pod;
         if whole_pod && earlier.is_some() {
             return Ok(earlier);
         }
-        let in_scope =
-            |count: &dyn Fn(Container<'_>) -> usize| if whole_pod { peak(pod, count) } else { count(container) };
+        let in_scope = |count: &dyn Fn(Container<'_>) -> usize| {
+            if whole_pod { peak(pod, count) } else { count(container) }
+        };
         let devices = self.devices.resources.keys().map(|name| {
-            let count = in_scope(&|it| self.devices.missing(pod, it).get(name).copied().unwrap_or(0));
+            let count =
+                in_scope(&|it| self.devices.missing(pod, it).get(name).copied().unwrap_or(0));
             self.devices.demand(pod, container.name, name, count)
         });
-        let cpus = self.cpus.iter().map(|cpus| cpus.demand(pod, container.name, in_scope(&|it| cpus.missing(pod, it))));
+        let cpus = self
+            .cpus
+            .iter()
+            .map(|cpus| cpus.demand(pod, container.name, in_scope(&|it| cpus.missing(pod, it))));
         self.alignment.affinity(devices.chain(cpus).collect())
     }
 
@@ -82,11 +101,18 @@ impl Ledger {
     ///
     /// # Errors
     /// Why the pod is rejected.
-    pub fn assign_cpus(&mut self, pod: &Pod, container: Container<'_>, affinity: Option<Mask>) -> Result<(), Kill> {
+    pub fn assign_cpus(
+        &mut self,
+        pod: &Pod,
+        container: Container<'_>,
+        affinity: Option<Mask>,
+    ) -> Result<(), Kill> {
         let Some(cpus) = &mut self.cpus else { return Ok(()) };
         cpus.assign(pod, container, affinity).map_err(|refusal| match refusal {
             Refusal::TooFew(cause) => unexpected(cause),
-            Refusal::SplitCore(cause) => Kill::rejection("SMTAlignmentError", format!("SMT Alignment Error: {cause}")),
+            Refusal::SplitCore(cause) => {
+                Kill::rejection("SMTAlignmentError", format!("SMT Alignment Error: {cause}"))
+            }
         })
     }
 
@@ -104,10 +130,13 @@ impl Ledger {
 
     /// Why a resize is infeasible, if it would change a number of exclusive CPUs.
     pub fn forbids_resize(&self, granted: &Pod, desired: &Pod) -> Option<&'static str> {
-        let cpus = |pod| containers::all(pod).map(|it| amounts(it.spec.resources().requests()).remove("cpu"));
+        let cpus = |pod| {
+            containers::all(pod).map(|it| amounts(it.spec.resources().requests()).remove("cpu"))
+        };
         let differs = cpus(granted).zip(cpus(desired)).any(|(before, after)| before != after);
-        (self.cpus.is_some() && qos_class(granted) == PodQOSClass::Guaranteed && differs)
-            .then_some("Resize is infeasible for Guaranteed Pods alongside CPU Manager policy \"static\"")
+        (self.cpus.is_some() && qos_class(granted) == PodQOSClass::Guaranteed && differs).then_some(
+            "Resize is infeasible for Guaranteed Pods alongside CPU Manager policy \"static\"",
+        )
     }
 
     /// The UIDs of the pods that have devices of plugins, or exclusive CPUs.
@@ -141,9 +170,11 @@ impl Ledger {
     pub fn add_health(&self, pod: &Pod, status: &mut PodStatus) {
         for entry in status.get_mut(PodStatus::CONTAINER_STATUSES).into_iter().flatten() {
             let Some(container) = containers::named(pod, entry.name()) else { continue };
-            let health =
-                [self.devices.health(pod.metadata().uid(), container.name), self.claims.health(pod, container)]
-                    .concat();
+            let health = [
+                self.devices.health(pod.metadata().uid(), container.name),
+                self.claims.health(pod, container),
+            ]
+            .concat();
             if !health.is_empty() {
                 entry.set_allocated_resources_status(health);
             }

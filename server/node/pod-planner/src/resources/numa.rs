@@ -47,7 +47,9 @@ impl FromStr for Policy {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let all = [Self::None, Self::BestEffort, Self::Restricted, Self::SingleNumaNode];
-        all.into_iter().find(|it| it.name() == text).ok_or("expected none, best-effort, restricted or single-numa-node")
+        all.into_iter()
+            .find(|it| it.name() == text)
+            .ok_or("expected none, best-effort, restricted or single-numa-node")
     }
 }
 
@@ -78,9 +80,14 @@ type Hint = (Mask, bool);
 impl Demand {
     fn hints(&self, machine: Mask) -> Vec<Hint> {
         let nodes = self.all.iter().fold(0, |nodes, unit| nodes | unit) & machine;
-        let subsets = || std::iter::successors(Some(nodes), |mask| Some(mask.checked_sub(1)? & nodes));
-        let within = |units: &[Mask], mask: Mask| units.iter().filter(|unit| *unit & mask != 0).count();
-        let fewest = subsets().filter(|mask| within(&self.all, *mask) >= self.count).map(Mask::count_ones).min();
+        let subsets =
+            || std::iter::successors(Some(nodes), |mask| Some(mask.checked_sub(1)? & nodes));
+        let within =
+            |units: &[Mask], mask: Mask| units.iter().filter(|unit| *unit & mask != 0).count();
+        let fewest = subsets()
+            .filter(|mask| within(&self.all, *mask) >= self.count)
+            .map(Mask::count_ones)
+            .min();
         let meets = |mask: &Mask| {
             self.reusable.iter().all(|unit| *unit == 0 || unit & mask != 0)
                 && within(&self.reusable, *mask) + within(&self.free, *mask) >= self.count
@@ -100,12 +107,16 @@ impl Alignment {
         let (mut merged, mut needed) = (None::<BTreeSet<Hint>>, 0);
         for demand in demands {
             let mut hints = demand.hints(self.nodes);
-            hints.retain(|(mask, _)| self.policy != Policy::SingleNumaNode || mask.count_ones() == 1);
+            hints.retain(|(mask, _)| {
+                self.policy != Policy::SingleNumaNode || mask.count_ones() == 1
+            });
             needed = hints.iter().map(|(mask, _)| mask.count_ones()).min().unwrap_or(0).max(needed);
             if hints.is_empty() {
                 hints.push((self.nodes, false));
             }
-            let with = |(a, a_best): Hint| hints.iter().map(move |&(b, b_best)| (a & b, a_best && b_best && a == b));
+            let with = |(a, a_best): Hint| {
+                hints.iter().map(move |&(b, b_best)| (a & b, a_best && b_best && a == b))
+            };
             merged = Some(match merged {
                 None => hints.iter().copied().collect(),
                 Some(merged) => merged.into_iter().flat_map(with).collect(),
@@ -118,7 +129,10 @@ impl Alignment {
         let possible = merged.into_iter().flatten().filter(|(mask, _)| *mask != 0);
         match possible.min_by_key(rank).unwrap_or((self.nodes, false)) {
             (mask, is_best) if is_best || self.policy == Policy::BestEffort => Ok(Some(mask)),
-            _ => Err(Kill::rejection("TopologyAffinityError", "Resources cannot be allocated with Topology locality")),
+            _ => Err(Kill::rejection(
+                "TopologyAffinityError",
+                "Resources cannot be allocated with Topology locality",
+            )),
         }
     }
 }

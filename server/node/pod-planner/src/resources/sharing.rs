@@ -7,7 +7,11 @@ use api_types::core::Pod;
 use crate::spec::containers::{self, Container, Role};
 
 /// What the init containers before a container have, and no container that runs beside it has taken over.
-pub(super) fn reusable<T: Ord>(pod: &Pod, name: &str, held: impl Fn(&str) -> BTreeSet<T>) -> BTreeSet<T> {
+pub(super) fn reusable<T: Ord>(
+    pod: &Pod,
+    name: &str,
+    held: impl Fn(&str) -> BTreeSet<T>,
+) -> BTreeSet<T> {
     let mut reusable = BTreeSet::new();
     for earlier in containers::all(pod).take_while(|container| container.name != name) {
         let mut held = held(earlier.name);

@@ -18,24 +18,37 @@ fn pod(uid: &str, shape: &str) -> Pod {
     let (mut init, mut apps) = (Vec::new(), Vec::new());
     for (index, word) in shape.split(' ').enumerate() {
         let (cpus, gpus) = word[1..].split_once('g').unwrap_or((&word[1..], "0"));
-        let amounts =
-            json!({"cpu": (if cpus == "0" { "100m" } else { cpus }), "memory": "1Mi", "example.com/gpu": gpus});
+        let amounts = json!({"cpu": (if cpus == "0" { "100m" } else { cpus }), "memory": "1Mi", "example.com/gpu": gpus});
         let policy = word.starts_with('s').then_some("Always");
         let resources = json!({"requests": amounts, "limits": amounts});
-        let container = json!({"name": format!("c{index}"), "restartPolicy": policy, "resources": resources});
+        let container =
+            json!({"name": format!("c{index}"), "restartPolicy": policy, "resources": resources});
         if word.starts_with('a') { &mut apps } else { &mut init }.push(container);
     }
-    Pod::from_json(json!({"metadata": {"uid": uid}, "spec": {"initContainers": init, "containers": apps}}))
+    Pod::from_json(
+        json!({"metadata": {"uid": uid}, "spec": {"initContainers": init, "containers": apps}}),
+    )
 }
 
 /// Two nodes with two cores of two threads: CPUs 0, 1, 4, 5 and 2, 3, 6, 7. CPU 0 is reserved. GPUs a, b and c, d.
 fn machine(policy: Policy, whole_pod: bool, options: Options) -> Ledger {
-    let places = (0..8).map(|cpu| (cpu, Place { node: cpu % 4 / 2, socket: cpu % 4 / 2, core: cpu % 4 })).collect();
+    let places = (0..8)
+        .map(|cpu| (cpu, Place { node: cpu % 4 / 2, socket: cpu % 4 / 2, core: cpu % 4 }))
+        .collect();
     let cpus = CpuPool::new(places, [].into(), 500, options).ok();
-    let mut ledger = Ledger { cpus, alignment: Alignment { policy, whole_pod, nodes: 0b11 }, ..Ledger::default() };
+    let mut ledger = Ledger {
+        cpus,
+        alignment: Alignment { policy, whole_pod, nodes: 0b11 },
+        ..Ledger::default()
+    };
     let devices = [("a", 0), ("b", 0), ("c", 1), ("d", 1)];
-    let devices = devices.map(|(id, node)| (id.to_owned(), Device { healthy: true, nodes: vec![node] })).into();
-    ledger.devices.resources.insert(GPU.into(), Resource { devices, presence: Presence::Connected, pre_start: false });
+    let devices = devices
+        .map(|(id, node)| (id.to_owned(), Device { healthy: true, nodes: vec![node] }))
+        .into();
+    ledger
+        .devices
+        .resources
+        .insert(GPU.into(), Resource { devices, presence: Presence::Connected, pre_start: false });
     ledger
 }
 
@@ -49,12 +62,22 @@ fn assign(ledger: &mut Ledger, pod: &Pod, preferred: &[String]) -> Result<String
     for container in containers::all(pod) {
         affinity = ledger.affinity(pod, container, affinity)?;
         for resource in ledger.devices.missing(pod, container).into_keys() {
-            let ids = ledger.devices.choose(pod, container, &resource, affinity).map_err(unexpected)?.settle(preferred);
+            let ids = ledger
+                .devices
+                .choose(pod, container, &resource, affinity)
+                .map_err(unexpected)?
+                .settle(preferred);
             ledger.devices.grant(uid, container.name, &resource, &ids, String::new());
         }
         ledger.assign_cpus(pod, container, affinity)?;
         let cpus = ledger.cpuset(uid, container.name).filter(|(_, own)| *own).unwrap_or_default().0;
-        shown.push(cpus + &ledger.devices.grants(uid, container.name).flat_map(|it| it.ids()).collect::<String>());
+        shown.push(
+            cpus + &ledger
+                .devices
+                .grants(uid, container.name)
+                .flat_map(|it| it.ids())
+                .collect::<String>(),
+        );
     }
     Ok(shown.join(" "))
 }
@@ -95,35 +118,62 @@ fn each_topology_policy_aligns_or_rejects() {
         (Policy::Restricted, false, "a0g2 | a4 | a1g1", "ab | 2-3,6-7 | TopologyAffinityError"),
         (Policy::Restricted, false, "a5g3", "2-4,6-7abc"),
         (Policy::Restricted, false, "a5g1", "TopologyAffinityError"),
-        (Policy::SingleNumaNode, false, "a5 | a0g3 | a0", "TopologyAffinityError | TopologyAffinityError | "),
+        (
+            Policy::SingleNumaNode,
+            false,
+            "a5 | a0g3 | a0",
+            "TopologyAffinityError | TopologyAffinityError | ",
+        ),
         (Policy::SingleNumaNode, false, "a2 a2", "1,5 2,6"),
         (Policy::SingleNumaNode, true, "a2 a2", "2,6 3,7"),
         (Policy::SingleNumaNode, true, "i3 a1g1 a1g1", "1,4-5 4a 1b"),
         (Policy::SingleNumaNode, true, "a3 a2", "TopologyAffinityError"),
     ] {
-        assert_eq!(outcomes(machine(policy, whole_pod, Options::default()), shapes), expected, "{policy:?} {shapes}");
+        assert_eq!(
+            outcomes(machine(policy, whole_pod, Options::default()), shapes),
+            expected,
+            "{policy:?} {shapes}"
+        );
     }
 }
 
 #[test]
 fn options_keep_cores_whole_and_reserved_cpus_empty() {
-    let mut ledger = machine(Policy::None, false, Options { whole_cores: true, strict_reservation: true });
-    assert_eq!(outcomes(ledger.clone(), "a1 | a6 | a2"), "SMTAlignmentError | 1-3,5-7 | SMTAlignmentError");
+    let mut ledger =
+        machine(Policy::None, false, Options { whole_cores: true, strict_reservation: true });
+    assert_eq!(
+        outcomes(ledger.clone(), "a1 | a6 | a2"),
+        "SMTAlignmentError | 1-3,5-7 | SMTAlignmentError"
+    );
     assign(&mut ledger, &pod("p", "a2"), &[]).unwrap();
     assert_eq!(ledger.cpuset("other", "c0"), Some(("2-4,6-7".into(), false)));
     assert_eq!(plain().cpuset("other", "c0"), Some(("0-7".into(), false)));
-    assert_eq!(["a2", "a4"].map(|to| ledger.forbids_resize(&pod("p", "a2"), &pod("p", to)).is_some()), [false, true]);
+    assert_eq!(
+        ["a2", "a4"].map(|to| ledger.forbids_resize(&pod("p", "a2"), &pod("p", to)).is_some()),
+        [false, true]
+    );
 }
 
 #[test]
 fn lists_of_cpus_are_read_and_checked() {
-    let rows = [("", Some("")), ("3,0-1,2,7\n", Some("0-3,7")), ("2-1", None), ("0-4294967295", None), ("a", None)];
+    let rows = [
+        ("", Some("")),
+        ("3,0-1,2,7\n", Some("0-3,7")),
+        ("2-1", None),
+        ("0-4294967295", None),
+        ("a", None),
+    ];
     for (text, expected) in rows {
         assert_eq!(cpus::parse(text).map(|it| cpus::format(&it)).as_deref(), expected, "{text}");
     }
     let places = || [(0, Place { node: 0, socket: 0, core: 0 })].into();
-    for (named, milli, is_ok) in [("", 0, false), ("", 1001, false), ("1", 0, false), ("0", 0, true), ("", 1, true)] {
-        assert_eq!(CpuPool::new(places(), cpus::parse(named).unwrap(), milli, Options::default()).is_ok(), is_ok);
+    for (named, milli, is_ok) in
+        [("", 0, false), ("", 1001, false), ("1", 0, false), ("0", 0, true), ("", 1, true)]
+    {
+        assert_eq!(
+            CpuPool::new(places(), cpus::parse(named).unwrap(), milli, Options::default()).is_ok(),
+            is_ok
+        );
     }
 }
 
@@ -138,8 +188,12 @@ fn a_plugin_chooses_among_the_healthy_and_free_devices() {
         "Pod was rejected: Allocate failed due to requested number of devices unavailable for example.com/gpu. \
          Requested: 2, Available: 1, which is unexpected"
     );
-    let node = Node::from_json(json!({"status": {"allocatable": {"cpu": "1", "example.com/gpu": "0"}}}));
-    assert_eq!(ledger.without_devices(&pod("q", "a0"), node).status().allocatable().json(), &json!({"cpu": "1"}));
+    let node =
+        Node::from_json(json!({"status": {"allocatable": {"cpu": "1", "example.com/gpu": "0"}}}));
+    assert_eq!(
+        ledger.without_devices(&pod("q", "a0"), node).status().allocatable().json(),
+        &json!({"cpu": "1"})
+    );
 }
 
 #[test]
@@ -147,7 +201,9 @@ fn devices_of_a_lost_plugin_leave_allocatable_then_capacity() {
     let mut ledger = plain();
     ledger.devices.disconnect(GPU, 0);
     assert_eq!(outcomes(ledger.clone(), "a0g1"), "UnexpectedAdmissionError");
-    for (now_us, counts, next_us) in [(299_999_999, (4, 0), Some(300_000_000)), (300_000_000, (0, 0), None)] {
+    for (now_us, counts, next_us) in
+        [(299_999_999, (4, 0), Some(300_000_000)), (300_000_000, (0, 0), None)]
+    {
         ledger.expire(now_us);
         assert_eq!((ledger.devices.counts()[GPU], ledger.next_expiry_us()), (counts, next_us));
     }
@@ -172,8 +228,7 @@ fn checkpoints_keep_what_containers_have() {
 
 /// A pod with the claim `shared`, of which its second container names one request.
 fn claimant(uid: &str) -> Pod {
-    let container =
-        |name: &str, request: &str| json!({"name": name, "resources": {"claims": [{"name": "e", "request": request}]}});
+    let container = |name: &str, request: &str| json!({"name": name, "resources": {"claims": [{"name": "e", "request": request}]}});
     Pod::from_json(json!({
         "metadata": {"uid": uid, "name": uid, "namespace": "n"},
         "spec": {"resourceClaims": [{"name": "e", "resourceClaimName": "shared"}], "containers": [container("all", ""), container("one", "y")]},
@@ -181,9 +236,9 @@ fn claimant(uid: &str) -> Pod {
 }
 
 fn claim(pod: &Pod, uid: &str) -> Result<Claim, String> {
-    let status =
-        json!({"reservedFor": [{"uid": "p"}, {"uid": "q"}], "allocation": {"devices": {"results": [{"driver": "d"}]}}});
-    let claim = json!({"metadata": {"uid": uid, "name": "shared", "namespace": "n"}, "status": status});
+    let status = json!({"reservedFor": [{"uid": "p"}, {"uid": "q"}], "allocation": {"devices": {"results": [{"driver": "d"}]}}});
+    let claim =
+        json!({"metadata": {"uid": uid, "name": "shared", "namespace": "n"}, "status": status});
     Claim::of(pod, ResourceClaim::of(&claim))
 }
 
@@ -205,27 +260,44 @@ fn prepared(pod: &Pod) -> Claims {
 fn a_shared_claim_is_prepared_once_and_unprepared_last() {
     let (p, q) = (claimant("p"), claimant("q"));
     let mut claims = prepared(&p);
-    assert_eq!((claims.missing(&p), claims.missing(&q)), (Ok([].into()), Ok(["shared".into()].into())));
+    assert_eq!(
+        (claims.missing(&p), claims.missing(&q)),
+        (Ok([].into()), Ok(["shared".into()].into()))
+    );
     assert!(claims.record(claim(&q, "V").unwrap()).unwrap_err().contains("different UID U"));
     claims.record(claim(&q, "U").unwrap()).unwrap();
     assert_eq!(claims.unprepared("q").len(), 0);
     let mut claims = Claims::restore(through_json(&claims.checkpoint()));
-    let devices: Vec<_> = containers::all(&q).map(|it| claims.cdi_devices(&q, it).join(" ")).collect();
+    let devices: Vec<_> =
+        containers::all(&q).map(|it| claims.cdi_devices(&q, it).join(" ")).collect();
     assert_eq!(devices, ["d/k=0 d/k=1", "d/k=1"]);
-    assert_eq!([claims.leave("p").len(), claims.leave("q").len(), claims.leave("q").len()], [0, 1, 1]);
-    assert_eq!(claims.record(claim(&p, "U").unwrap()), Err("ResourceClaim shared is being unprepared".into()));
+    assert_eq!(
+        [claims.leave("p").len(), claims.leave("q").len(), claims.leave("q").len()],
+        [0, 1, 1]
+    );
+    assert_eq!(
+        claims.record(claim(&p, "U").unwrap()),
+        Err("ResourceClaim shared is being unprepared".into())
+    );
     claims.forget("q");
     assert_eq!(claims.holders().count(), 0);
 }
 
 #[test]
 fn a_claim_must_be_reserved_for_its_pod_and_made_for_it() {
-    assert_eq!(claim(&claimant("r"), "U").unwrap_err(), "pod r (r) is not allowed to use ResourceClaim shared (U)");
+    assert_eq!(
+        claim(&claimant("r"), "U").unwrap_err(),
+        "pod r (r) is not allowed to use ResourceClaim shared (U)"
+    );
     let templated = |statuses: Value| {
         let spec = json!({"resourceClaims": [{"name": "e", "resourceClaimTemplateName": "t"}]});
-        Pod::from_json(json!({"metadata": {"uid": "p"}, "spec": spec, "status": {"resourceClaimStatuses": statuses}}))
+        Pod::from_json(
+            json!({"metadata": {"uid": "p"}, "spec": spec, "status": {"resourceClaimStatuses": statuses}}),
+        )
     };
-    assert!(Claims::default().missing(&templated(json!([]))).unwrap_err().ends_with("not created yet"));
+    assert!(
+        Claims::default().missing(&templated(json!([]))).unwrap_err().ends_with("not created yet")
+    );
     assert_eq!(Claims::default().missing(&templated(json!([{"name": "e"}]))), Ok([].into()));
     let foreign = templated(json!([{"name": "e", "resourceClaimName": "shared"}]));
     assert!(claim(&foreign, "U").unwrap_err().ends_with("(Pod is not owner)"));

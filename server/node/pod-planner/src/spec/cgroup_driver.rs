@@ -28,7 +28,9 @@ impl CgroupDriver {
     /// Limits as it can keep them. With systemd the runtime rounds a container's quota up, and the pod's must not be less.
     pub fn rounded(self, limits: &Limits) -> Limits {
         let step_us = if self == Self::Systemd { PERCENT_US } else { 1 };
-        let cpu_quota_us = limits.cpu_quota_us.map(|quota_us| quota_us.saturating_add(step_us - 1) / step_us * step_us);
+        let cpu_quota_us = limits
+            .cpu_quota_us
+            .map(|quota_us| quota_us.saturating_add(step_us - 1) / step_us * step_us);
         Limits { cpu_quota_us, ..limits.clone() }
     }
 
@@ -38,7 +40,9 @@ impl CgroupDriver {
             return name.to_owned();
         }
         let parts: Vec<_> = name.split('/').skip(1).map(|part| part.replace('-', "_")).collect();
-        (1..=parts.len()).flat_map(|depth| ["/".to_owned(), parts[..depth].join("-"), ".slice".to_owned()]).collect()
+        (1..=parts.len())
+            .flat_map(|depth| ["/".to_owned(), parts[..depth].join("-"), ".slice".to_owned()])
+            .collect()
     }
 }
 
@@ -46,14 +50,20 @@ impl FromStr for CgroupDriver {
     type Err = &'static str;
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
-        [Self::Cgroupfs, Self::Systemd].into_iter().find(|it| it.name() == name).ok_or("expected cgroupfs or systemd")
+        [Self::Cgroupfs, Self::Systemd]
+            .into_iter()
+            .find(|it| it.name() == name)
+            .ok_or("expected cgroupfs or systemd")
     }
 }
 
 /// The arguments of `systemctl set-property`. Without them systemd would overwrite the cgroup's files at its next reload.
 pub fn slice_properties(limits: &Limits, version: CgroupVersion) -> Vec<String> {
-    let bound = |limit: Option<i64>| limit.map_or_else(|| "infinity".to_owned(), |limit| limit.to_string());
-    let quota = limits.cpu_quota_us.map_or_else(String::new, |quota_us| format!("{}%", quota_us / PERCENT_US));
+    let bound =
+        |limit: Option<i64>| limit.map_or_else(|| "infinity".to_owned(), |limit| limit.to_string());
+    let quota = limits
+        .cpu_quota_us
+        .map_or_else(String::new, |quota_us| format!("{}%", quota_us / PERCENT_US));
     let (weight, memory) = match version {
         CgroupVersion::V1 => (format!("CPUShares={}", limits.cpu_shares), "MemoryLimit"),
         CgroupVersion::V2 => (format!("CPUWeight={}", limits.cpu_weight()), "MemoryMax"),
@@ -83,11 +93,22 @@ mod tests {
         let limited = Limits { tasks: Some(9), ..Limits::new(&amounts, &amounts) };
         let free = Limits::new(&Amounts::new(), &Amounts::new());
         for (limits, version, expected) in [
-            (&limited, CgroupVersion::V1, "CPUShares=1285 CPUQuota=126% MemoryLimit=4096 TasksMax=9"),
+            (
+                &limited,
+                CgroupVersion::V1,
+                "CPUShares=1285 CPUQuota=126% MemoryLimit=4096 TasksMax=9",
+            ),
             (&limited, CgroupVersion::V2, "CPUWeight=49 CPUQuota=126% MemoryMax=4096 TasksMax=9"),
-            (&free, CgroupVersion::V2, "CPUWeight=1 CPUQuota= MemoryMax=infinity TasksMax=infinity"),
+            (
+                &free,
+                CgroupVersion::V2,
+                "CPUWeight=1 CPUQuota= MemoryMax=infinity TasksMax=infinity",
+            ),
         ] {
-            assert_eq!(slice_properties(&CgroupDriver::Systemd.rounded(limits), version).join(" "), expected);
+            assert_eq!(
+                slice_properties(&CgroupDriver::Systemd.rounded(limits), version).join(" "),
+                expected
+            );
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use api_kinds::pod::requests::is_sidecar;
 use api_types::core::{
-    ContainerRestartRule, ContainerStatus, EphemeralContainer, Pod, PodSpec, PodStatus, RestartPolicy,
+    ContainerRestartRule, ContainerStatus, EphemeralContainer, Pod, PodSpec, PodStatus,
+    RestartPolicy,
 };
 use api_types::{Field, IntOrString, ListOf, View};
 
@@ -38,8 +39,13 @@ pub fn all(pod: &Pod) -> impl Iterator<Item = Container<'_>> {
     let init_role = |init| if is_sidecar(init) { Role::Sidecar } else { Role::Init };
     let init = spec.init_containers().iter().map(move |spec| (spec, init_role(spec)));
     let apps = spec.containers().iter().map(|spec| (spec, Role::App));
-    let ephemeral = spec.ephemeral_containers().iter().map(|spec| (spec.as_container(), Role::Ephemeral));
-    init.chain(apps).chain(ephemeral).map(|(spec, role)| Container { name: spec.name(), role, spec })
+    let ephemeral =
+        spec.ephemeral_containers().iter().map(|spec| (spec.as_container(), Role::Ephemeral));
+    init.chain(apps).chain(ephemeral).map(|(spec, role)| Container {
+        name: spec.name(),
+        role,
+        spec,
+    })
 }
 
 /// The container of a name.
@@ -66,7 +72,8 @@ impl<'a> Container<'a> {
 
     /// The container whose processes an ephemeral container sees.
     pub fn target_name(&self) -> Option<&'a str> {
-        Some(EphemeralContainer::of(self.spec.json()).target_container_name()).filter(|name| !name.is_empty())
+        Some(EphemeralContainer::of(self.spec.json()).target_container_name())
+            .filter(|name| !name.is_empty())
     }
 
     /// The `fieldPath` by which an event names it.
@@ -82,7 +89,8 @@ impl<'a> Container<'a> {
     /// The action of the first of its `restartPolicyRules` that matches an exit code.
     pub fn rule_for(&self, exit_code: i32) -> Option<&'a str> {
         let matches = |rule: &&ContainerRestartRule| {
-            let listed = rule.exit_codes().values().iter().any(|code| code == Some(exit_code.into()));
+            let listed =
+                rule.exit_codes().values().iter().any(|code| code == Some(exit_code.into()));
             listed == (rule.exit_codes().operator() == "In")
         };
         self.spec.restart_policy_rules().iter().find(matches).map(ContainerRestartRule::action)
@@ -90,7 +98,9 @@ impl<'a> Container<'a> {
 
     /// Its own restart policy, or else the pod's.
     pub fn restart_policy(&self, pod: &Pod) -> Option<RestartPolicy> {
-        self.spec.text(ContainerSpec::RESTART_POLICY).map_or(pod.spec().restart_policy(), RestartPolicy::parse)
+        self.spec
+            .text(ContainerSpec::RESTART_POLICY)
+            .map_or(pod.spec().restart_policy(), RestartPolicy::parse)
     }
 
     /// Whether it starts again after it ended. `unhealthy`: a failed probe or hook ended it, whatever its exit code.
@@ -107,7 +117,11 @@ impl<'a> Container<'a> {
 
     /// The number of a port that a probe or hook gives by number or name.
     pub fn port(&self, port: &IntOrString) -> Option<u16> {
-        let by_name = |name| self.spec.ports().iter().find(|port| port.name() == name)?.container_port();
-        port.as_int().or_else(|| by_name(port.as_str().filter(|name| !name.is_empty())?))?.try_into().ok()
+        let by_name =
+            |name| self.spec.ports().iter().find(|port| port.name() == name)?.container_port();
+        port.as_int()
+            .or_else(|| by_name(port.as_str().filter(|name| !name.is_empty())?))?
+            .try_into()
+            .ok()
     }
 }

@@ -39,10 +39,13 @@ impl Resolver {
     pub fn parse(file: &str) -> Self {
         let mut resolver = Self::default();
         for line in file.lines() {
-            let mut words = line.split_whitespace().map(|word| word.trim_end_matches('.').to_owned());
+            let mut words =
+                line.split_whitespace().map(|word| word.trim_end_matches('.').to_owned());
             match words.next().as_deref() {
                 Some("nameserver") => resolver.servers.extend(words.next()),
-                Some("search") => resolver.searches = words.filter(|word| !word.is_empty()).collect(),
+                Some("search") => {
+                    resolver.searches = words.filter(|word| !word.is_empty()).collect()
+                }
                 Some("options") => resolver.options.extend(words),
                 _ => {}
             }
@@ -55,7 +58,9 @@ impl Resolver {
     #[must_use]
     pub fn without_loopback(self, behind_stub: impl FnOnce() -> Self) -> Self {
         let reachable = |mut resolver: Self| {
-            resolver.servers.retain(|server| !server.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()));
+            resolver
+                .servers
+                .retain(|server| !server.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()));
             Some(resolver).filter(|resolver| !resolver.servers.is_empty())
         };
         if self.servers.is_empty() {
@@ -76,9 +81,17 @@ impl ClusterDns {
             _ if self.servers.is_empty() => node,
             _ => {
                 let namespace = pod.metadata().namespace();
-                let mut searches = vec![format!("{namespace}.svc.{domain}"), format!("svc.{domain}"), domain.clone()];
+                let mut searches = vec![
+                    format!("{namespace}.svc.{domain}"),
+                    format!("svc.{domain}"),
+                    domain.clone(),
+                ];
                 append(&mut searches, node.searches, SEARCHES_MAX);
-                Resolver { servers: self.servers.clone(), searches, options: vec!["ndots:5".to_owned()] }
+                Resolver {
+                    servers: self.servers.clone(),
+                    searches,
+                    options: vec!["ndots:5".to_owned()],
+                }
             }
         };
         append(&mut resolver.servers, spec.dns_config().nameservers().to_vec(), SERVERS_MAX);
@@ -86,7 +99,11 @@ impl ClusterDns {
         for option in spec.dns_config().options() {
             let (name, value) = (option.name(), option.value());
             resolver.options.retain(|known| known.split(':').next() != Some(name));
-            resolver.options.push(if value.is_empty() { name.to_owned() } else { format!("{name}:{value}") });
+            resolver.options.push(if value.is_empty() {
+                name.to_owned()
+            } else {
+                format!("{name}:{value}")
+            });
         }
         resolver
     }
@@ -110,7 +127,8 @@ impl ClusterDns {
         let mut file = if pod.spec().host_network() == Some(true) {
             format!("# Kubernetes-managed hosts file (host network).\n{node_hosts}")
         } else {
-            let names = self.full_name(pod).map(|name| name + "\t").unwrap_or_default() + short_name(pod);
+            let names =
+                self.full_name(pod).map(|name| name + "\t").unwrap_or_default() + short_name(pod);
             let own: String = ips.iter().map(|ip| format!("{ip}\t{names}\n")).collect();
             format!(
                 "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n\
@@ -121,7 +139,9 @@ impl ClusterDns {
         if !aliases.is_empty() {
             file.push_str("\n# Entries added by HostAliases.\n");
         }
-        file.extend(aliases.iter().map(|a| format!("{}\t{}\n", a.ip(), a.hostnames().to_vec().join("\t"))));
+        file.extend(
+            aliases.iter().map(|a| format!("{}\t{}\n", a.ip(), a.hostnames().to_vec().join("\t"))),
+        );
         file
     }
 
@@ -133,7 +153,9 @@ impl ClusterDns {
 }
 
 fn short_name(pod: &Pod) -> &str {
-    let chosen = [pod.spec().hostname_override(), pod.spec().hostname()].into_iter().find(|name| !name.is_empty());
+    let chosen = [pod.spec().hostname_override(), pod.spec().hostname()]
+        .into_iter()
+        .find(|name| !name.is_empty());
     let name = pod.metadata().name();
     chosen.unwrap_or_else(|| name.get(..LABEL_MAX).unwrap_or(name).trim_end_matches(['-', '.']))
 }
@@ -160,14 +182,25 @@ mod tests {
     #[test]
     fn the_resolver_follows_policy_and_config() {
         let node = "nameserver 192.0.2.1\nsearch lan.";
-        let config = json!({"searches": ["lan", "x"], "options": [{"name": "ndots", "value": "2"}]});
+        let config =
+            json!({"searches": ["lan", "x"], "options": [{"name": "ndots", "value": "2"}]});
         for (spec, expected) in [
-            (json!({"dnsConfig": config}), "nameserver 10.96.0.10\nsearch n.svc.c svc.c c lan x\noptions ndots:2"),
+            (
+                json!({"dnsConfig": config}),
+                "nameserver 10.96.0.10\nsearch n.svc.c svc.c c lan x\noptions ndots:2",
+            ),
             (json!({"dnsPolicy": "ClusterFirst", "hostNetwork": true}), node),
-            (json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": ["192.0.2.9"]}}), "nameserver 192.0.2.9"),
+            (
+                json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": ["192.0.2.9"]}}),
+                "nameserver 192.0.2.9",
+            ),
         ] {
             let pod = json!({"metadata": {"namespace": "n"}, "spec": spec});
-            assert_eq!(dns().resolver(Pod::of(&pod), Resolver::parse(node)), Resolver::parse(expected), "{pod}");
+            assert_eq!(
+                dns().resolver(Pod::of(&pod), Resolver::parse(node)),
+                Resolver::parse(expected),
+                "{pod}"
+            );
         }
     }
 
@@ -187,8 +220,12 @@ mod tests {
 
     #[test]
     fn a_subdomain_gives_a_full_name() {
-        let pod = Pod::from_json(json!({"metadata": {"name": "p", "namespace": "n"}, "spec": {"subdomain": "s"}}));
+        let pod = Pod::from_json(
+            json!({"metadata": {"name": "p", "namespace": "n"}, "spec": {"subdomain": "s"}}),
+        );
         assert_eq!(dns().hostname(&pod).unwrap(), "p");
-        assert!(dns().hosts(&pod, &["10.0.0.2".to_owned()], "").ends_with("10.0.0.2\tp.s.n.svc.c\tp\n"));
+        assert!(
+            dns().hosts(&pod, &["10.0.0.2".to_owned()], "").ends_with("10.0.0.2\tp.s.n.svc.c\tp\n")
+        );
     }
 }

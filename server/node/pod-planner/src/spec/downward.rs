@@ -22,7 +22,12 @@ pub struct Downward<'a> {
 
 impl Downward<'_> {
     /// The value of a `fieldRef`, or else of a `resourceFieldRef`. `container` is the one that asks.
-    pub fn value(&self, field: &ObjectFieldSelector, resource: &ResourceFieldSelector, container: &str) -> String {
+    pub fn value(
+        &self,
+        field: &ObjectFieldSelector,
+        resource: &ResourceFieldSelector,
+        container: &str,
+    ) -> String {
         match field.text(ObjectFieldSelector::FIELD_PATH) {
             Some(path) => self.field(path),
             None => self.resource(resource, container).unwrap_or(0).to_string(),
@@ -49,21 +54,26 @@ impl Downward<'_> {
     }
 
     fn resource(&self, selector: &ResourceFieldSelector, asking: &str) -> Option<u64> {
-        let name = Some(selector.container_name()).filter(|name| !name.is_empty()).unwrap_or(asking);
+        let name =
+            Some(selector.container_name()).filter(|name| !name.is_empty()).unwrap_or(asking);
         let (list, resource) = selector.resource().split_once('.')?;
         let units = |quantity: Quantity| {
-            u64::try_from(if resource == "cpu" { quantity.milli() } else { quantity.value() }).ok().filter(|n| *n > 0)
+            u64::try_from(if resource == "cpu" { quantity.milli() } else { quantity.value() })
+                .ok()
+                .filter(|n| *n > 0)
         };
         let amount = |list: &MapOf<Amount>| units(list.at(resource).quantity()?);
         let own = containers::named(self.pod, name)?.spec.resources();
         let found = match list {
             "requests" => amount(own.requests()),
-            "limits" => {
-                [own.limits(), self.pod.spec().resources().limits(), self.allocatable].into_iter().find_map(amount)
-            }
+            "limits" => [own.limits(), self.pod.spec().resources().limits(), self.allocatable]
+                .into_iter()
+                .find_map(amount),
             _ => None,
         };
-        Some(found?.div_ceil(selector.divisor().quantity().and_then(units).or(units(Quantity::from_value(1)))?))
+        Some(found?.div_ceil(
+            selector.divisor().quantity().and_then(units).or(units(Quantity::from_value(1)))?,
+        ))
     }
 }
 
@@ -74,5 +84,9 @@ fn entries(map: &MapOf<String>, key: Option<&str>) -> String {
     }
     let mut pairs: Vec<_> = map.iter().collect();
     pairs.sort_unstable();
-    pairs.into_iter().map(|(key, value)| format!("{key}={}", Value::from(value))).collect::<Vec<_>>().join("\n")
+    pairs
+        .into_iter()
+        .map(|(key, value)| format!("{key}={}", Value::from(value)))
+        .collect::<Vec<_>>()
+        .join("\n")
 }

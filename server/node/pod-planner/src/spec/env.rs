@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::core::{EnvFromSource, EnvVarSource, FileKeySelector, Service, ServicePort, VolumeMount};
+use api_types::core::{
+    EnvFromSource, EnvVarSource, FileKeySelector, Service, ServicePort, VolumeMount,
+};
 use api_types::{ListOf, View};
 
 use super::containers::ContainerSpec;
@@ -26,7 +28,9 @@ impl Budget {
 
     fn take(&mut self, bytes: usize) -> Result<(), String> {
         let left = self.0.checked_sub(bytes);
-        self.0 = left.ok_or_else(|| format!("variables expand to more than {} MiB", EXPANDED_BYTES_MAX >> 20))?;
+        self.0 = left.ok_or_else(|| {
+            format!("variables expand to more than {} MiB", EXPANDED_BYTES_MAX >> 20)
+        })?;
         Ok(())
     }
 
@@ -40,7 +44,10 @@ impl Budget {
             push(before)?;
             let inner = after.strip_prefix('(').filter(|inner| inner.len() > tail);
             if let Some((name, rest)) = inner.and_then(|inner| inner.split_once(')')) {
-                push(env.get(name).map_or(&input[before.len()..input.len() - rest.len()], String::as_str))?;
+                push(
+                    env.get(name)
+                        .map_or(&input[before.len()..input.len() - rest.len()], String::as_str),
+                )?;
                 input = rest;
             } else {
                 push("$")?;
@@ -54,8 +61,11 @@ impl Budget {
 
 /// The ConfigMaps and Secrets that a container's environment reads.
 pub fn references(container: &ContainerSpec) -> BTreeSet<Reference> {
-    let single = container.env().iter().filter_map(|variable| Some(key_reference(variable.value_from())?.0));
-    single.chain(container.env_from().iter().filter_map(|from| Some(whole_reference(from)?.0))).collect()
+    let single =
+        container.env().iter().filter_map(|variable| Some(key_reference(variable.value_from())?.0));
+    single
+        .chain(container.env_from().iter().filter_map(|from| Some(whole_reference(from)?.0)))
+        .collect()
 }
 
 /// The object of an `envFrom`, and its `optional`.
@@ -70,7 +80,11 @@ fn whole_reference(from: &EnvFromSource) -> Option<(Reference, Option<bool>)> {
 /// The object of a `valueFrom`, the key, and its `optional`.
 fn key_reference(from: &EnvVarSource) -> Option<(Reference, &str, Option<bool>)> {
     if let Some(map) = from.config_map_key_ref().present() {
-        return Some((Reference::new(SourceKind::ConfigMap, map.name()), map.key(), map.optional()));
+        return Some((
+            Reference::new(SourceKind::ConfigMap, map.name()),
+            map.key(),
+            map.optional(),
+        ));
     }
     let secret = from.secret_key_ref().present()?;
     Some((Reference::new(SourceKind::Secret, secret.name()), secret.key(), secret.optional()))
@@ -92,8 +106,10 @@ pub fn build(
     let lossy = |bytes: &Vec<u8>| String::from_utf8_lossy(bytes).into_owned();
     let mut budget = Budget::new();
     // Each object is decoded once, however many variables read it.
-    let decoded: BTreeMap<_, _> =
-        sources.iter().map(|(reference, object)| (reference, reference.kind.variables(object))).collect();
+    let decoded: BTreeMap<_, _> = sources
+        .iter()
+        .map(|(reference, object)| (reference, reference.kind.variables(object)))
+        .collect();
     let data = |reference: &Reference, optional: Option<bool>| match decoded.get(reference) {
         None if optional != Some(true) => Err(reference.not_found()),
         found => Ok(found),
@@ -111,7 +127,12 @@ pub fn build(
         let value = if let Some((reference, key, optional)) = key_reference(from) {
             let found = data(&reference, optional)?.and_then(|data| data.get(key)).map(lossy);
             let namespace = downward.pod.metadata().namespace();
-            required(found, key, optional, &format!("{:?} {namespace}/{}", reference.kind, reference.name))?
+            required(
+                found,
+                key,
+                optional,
+                &format!("{:?} {namespace}/{}", reference.kind, reference.name),
+            )?
         } else if let Some(selector) = from.file_key_ref().present() {
             let found = read_file(selector).and_then(|file| file_value(&file, selector.key()));
             required(found, selector.key(), selector.optional(), selector.path())?
@@ -128,7 +149,11 @@ pub fn build(
 
 /// The variables whose values stand in the spec: all that the command of a probe can refer to.
 pub fn literals(container: &ContainerSpec) -> Environment {
-    container.env().iter().map(|variable| (variable.name().to_owned(), variable.value().to_owned())).collect()
+    container
+        .env()
+        .iter()
+        .map(|variable| (variable.name().to_owned(), variable.value().to_owned()))
+        .collect()
 }
 
 /// The `subPath` of a volume mount, or its expanded `subPathExpr`.
@@ -147,7 +172,12 @@ pub fn sub_path(mount: &VolumeMount, env: &Environment) -> Result<String, String
     }
 }
 
-fn required(found: Option<String>, key: &str, optional: Option<bool>, place: &str) -> Result<Option<String>, String> {
+fn required(
+    found: Option<String>,
+    key: &str,
+    optional: Option<bool>,
+    place: &str,
+) -> Result<Option<String>, String> {
     if found.is_none() && optional != Some(true) {
         return Err(format!("couldn't find key {key} in {place}"));
     }
@@ -193,7 +223,8 @@ fn service_links(service: &Service) -> Vec<(String, String)> {
     let prefix = upper(service.metadata().name());
     let host = if ip.contains(':') { format!("[{ip}]") } else { ip.to_owned() };
     let mut links = Vec::new();
-    let mut link = |suffix: &str, value: &str| links.push((format!("{prefix}_{suffix}"), value.to_owned()));
+    let mut link =
+        |suffix: &str, value: &str| links.push((format!("{prefix}_{suffix}"), value.to_owned()));
     link("SERVICE_HOST", ip);
     for (index, port) in service.spec().ports().iter().enumerate() {
         let (number, protocol) = (
@@ -208,7 +239,9 @@ fn service_links(service: &Service) -> Vec<(String, String)> {
         if !port.name().is_empty() {
             link(&format!("SERVICE_PORT_{}", upper(port.name())), &number);
         }
-        for (suffix, value) in [("", url.as_str()), ("_PROTO", &protocol), ("_PORT", &number), ("_ADDR", ip)] {
+        for (suffix, value) in
+            [("", url.as_str()), ("_PROTO", &protocol), ("_PORT", &number), ("_ADDR", ip)]
+        {
             link(&format!("PORT_{number}_{}{suffix}", upper(&protocol)), value);
         }
     }
@@ -227,7 +260,8 @@ mod tests {
     #[test]
     fn references_expand_and_escapes_do_not() {
         let env = Environment::from([("A".to_owned(), "1".to_owned())]);
-        for (input, expected) in [("$(A)$(A)", "11"), ("$$(A)", "$(A)"), ("$$$(A)", "$1"), ("$(B) $A $(", "$(B) $A $(")]
+        for (input, expected) in
+            [("$(A)$(A)", "11"), ("$$(A)", "$(A)"), ("$$$(A)", "$1"), ("$(B) $A $(", "$(B) $A $(")]
         {
             assert_eq!(Budget::new().expand(input, &env).unwrap(), expected);
         }
@@ -243,7 +277,8 @@ mod tests {
                 {"name": "M", "valueFrom": {"resourceFieldRef": {"resource": "limits.memory", "divisor": "1Mi"}}},
                 {"name": "F", "valueFrom": {"fileKeyRef": {"key": "K"}}},
                 {"name": "ALL", "value": "$(S_k) $(L) $(C) $(M) $(F) $(MY_DB_PORT)"}]});
-        let pod = json!({"metadata": {"labels": {"a.b": "l"}}, "spec": {"containers": [container]}});
+        let pod =
+            json!({"metadata": {"labels": {"a.b": "l"}}, "spec": {"containers": [container]}});
         let downward = Downward {
             pod: Pod::of(&pod),
             pod_ips: &[],
@@ -255,7 +290,9 @@ mod tests {
             "spec": {"clusterIP": "10.0.0.1", "ports": [{"port": 5, "protocol": "TCP"}]}})]
         .map(Service::from_json);
         let built = |sources| {
-            build(ContainerSpec::of(&container), &downward, &sources, &services, |_| Some("# c\nJ='\n'\nK='f'".into()))
+            build(ContainerSpec::of(&container), &downward, &sources, &services, |_| {
+                Some("# c\nJ='\n'\nK='f'".into())
+            })
         };
         let env = built(Sources::from([(secret, json!({"data": {"k": "dg=="}}))])).unwrap();
         assert_eq!(env["ALL"], "v l 1 1024 f tcp://10.0.0.1:5");
@@ -264,17 +301,27 @@ mod tests {
 
     #[test]
     fn expansion_ends_at_its_limit() {
-        let downward = Downward { pod: Pod::absent(), pod_ips: &[], host_ip: "", allocatable: MapOf::absent() };
+        let downward = Downward {
+            pod: Pod::absent(),
+            pod_ips: &[],
+            host_ip: "",
+            allocatable: MapOf::absent(),
+        };
         let map = Reference { kind: SourceKind::ConfigMap, name: "m".to_owned() };
         let sources = Sources::from([(map, json!({"data": {"k": "x".repeat(1 << 20)}}))]);
-        let built = |container: Value| build(ContainerSpec::of(&container), &downward, &sources, &[], |_| None);
+        let built = |container: Value| {
+            build(ContainerSpec::of(&container), &downward, &sources, &[], |_| None)
+        };
         let doubled = |times: usize| {
             let doublings = std::iter::repeat_n(json!({"name": "A", "value": "$(A)$(A)"}), times);
-            built(json!({"env": [json!({"name": "A", "value": "x"})].into_iter().chain(doublings).collect::<Value>()}))
+            built(
+                json!({"env": [json!({"name": "A", "value": "x"})].into_iter().chain(doublings).collect::<Value>()}),
+            )
         };
         let env = doubled(20).unwrap();
         assert_eq!(env["A"].len(), 1 << 20);
-        let copy = json!({"name": "A", "valueFrom": {"configMapKeyRef": {"name": "m", "key": "k"}}});
+        let copy =
+            json!({"name": "A", "valueFrom": {"configMapKeyRef": {"name": "m", "key": "k"}}});
         let refusals = [
             doubled(100).err(),
             built(json!({"env": vec![copy; 1000]})).err(),
@@ -282,7 +329,10 @@ mod tests {
             expand(&ListOf::from_iter(["$(A)"; 1000]), &env).err(),
             sub_path(VolumeMount::of(&json!({"subPathExpr": "$(A)".repeat(1000)})), &env).err(),
         ];
-        assert_eq!(refusals.each_ref().map(Option::as_deref), [Some("variables expand to more than 8 MiB"); 5]);
+        assert_eq!(
+            refusals.each_ref().map(Option::as_deref),
+            [Some("variables expand to more than 8 MiB"); 5]
+        );
         let volume = json!({"configMap": {"name": "m", "items": vec![json!({"key": "k", "path": "p"}); 1000]}});
         let files = Projection::of(Volume::of(&volume)).unwrap().files(&downward, &sources, &[]);
         assert_eq!(files.unwrap_err(), "the files of the volume exceed 64 MiB");

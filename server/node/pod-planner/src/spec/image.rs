@@ -33,16 +33,26 @@ pub fn registry_at(host: &str) -> &str {
 
 fn parse(image: &str) -> Result<String, String> {
     if is_hexadecimal(image, 64) {
-        return Err(format!("invalid repository name ({image}), cannot specify 64-byte hexadecimal strings"));
+        return Err(format!(
+            "invalid repository name ({image}), cannot specify 64-byte hexadecimal strings"
+        ));
     }
-    let is_host = |host: &str| host.contains(['.', ':']) || host == "localhost" || host.contains(char::is_uppercase);
-    let (host, rest) = image.split_once('/').filter(|(host, _)| is_host(host)).unwrap_or((DEFAULT_HOST, image));
+    let is_host = |host: &str| {
+        host.contains(['.', ':']) || host == "localhost" || host.contains(char::is_uppercase)
+    };
+    let (host, rest) =
+        image.split_once('/').filter(|(host, _)| is_host(host)).unwrap_or((DEFAULT_HOST, image));
     let (rest, digest) = split_off(rest, '@');
     let (path, tag) = split_off(rest, ':');
     if path.contains(char::is_uppercase) {
-        return Err(format!("invalid reference format: repository name ({path}) must be lowercase"));
+        return Err(format!(
+            "invalid reference format: repository name ({path}) must be lowercase"
+        ));
     }
-    if !(is_valid_host(host) && path.split('/').all(is_valid_component) && tag.is_none_or(is_valid_tag)) {
+    if !(is_valid_host(host)
+        && path.split('/').all(is_valid_component)
+        && tag.is_none_or(is_valid_tag))
+    {
         return Err("invalid reference format".to_owned());
     }
     if path.len() > PATH_MAX {
@@ -52,7 +62,10 @@ fn parse(image: &str) -> Result<String, String> {
         return Err("invalid checksum digest format".to_owned());
     }
     let host = canonical_host(host);
-    Ok(format!("{host}/{}{path}", if host == DEFAULT_HOST && !path.contains('/') { "library/" } else { "" }))
+    Ok(format!(
+        "{host}/{}{path}",
+        if host == DEFAULT_HOST && !path.contains('/') { "library/" } else { "" }
+    ))
 }
 
 fn split_off(text: &str, separator: char) -> (&str, Option<&str>) {
@@ -61,7 +74,8 @@ fn split_off(text: &str, separator: char) -> (&str, Option<&str>) {
 
 fn is_valid_host(host: &str) -> bool {
     let is_port = |port: &str| !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
-    let name = host.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(host, |(name, _)| name);
+    let name =
+        host.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(host, |(name, _)| name);
     let is_label = |label: &str| {
         !label.is_empty()
             && label.trim_matches('-') == label
@@ -76,7 +90,8 @@ fn is_valid_host(host: &str) -> bool {
 /// Letters and digits, with `.`, `_`, `__` or dashes between them.
 fn is_valid_component(component: &str) -> bool {
     let is_alphanumeric = |c: char| c.is_ascii_alphanumeric();
-    let is_separator = |text: &str| matches!(text, "." | "_" | "__") || text.bytes().all(|byte| byte == b'-');
+    let is_separator =
+        |text: &str| matches!(text, "." | "_" | "__") || text.bytes().all(|byte| byte == b'-');
     component.starts_with(is_alphanumeric)
         && component.ends_with(is_alphanumeric)
         && component.split(is_alphanumeric).all(is_separator)
@@ -119,9 +134,25 @@ mod tests {
     #[test]
     fn what_no_runtime_can_pull_is_refused() {
         let (hash, long) = ("0a".repeat(32), "x".repeat(256));
-        let malformed =
-            ["", "app:", ":1", "app:-1", "a b", "a//b", "a..b", "app-", "app:1:2", "$(IMAGE)", "app@sha256:0a"];
-        for image in malformed.into_iter().chain(["https://example.com/app", "example.com:x/app", &hash, &long]) {
+        let malformed = [
+            "",
+            "app:",
+            ":1",
+            "app:-1",
+            "a b",
+            "a//b",
+            "a..b",
+            "app-",
+            "app:1:2",
+            "$(IMAGE)",
+            "app@sha256:0a",
+        ];
+        for image in malformed.into_iter().chain([
+            "https://example.com/app",
+            "example.com:x/app",
+            &hash,
+            &long,
+        ]) {
             assert!(repository(image).is_err(), "{image}");
         }
         assert_eq!(

@@ -30,7 +30,9 @@ pub fn amounts(list: &MapOf<Amount>) -> Amounts {
 fn in_units(resources: &Resources) -> Amounts {
     let amounts = resources.iter();
     amounts
-        .map(|(name, amount)| (name.to_owned(), if name == "cpu" { amount.milli() } else { amount.value() }))
+        .map(|(name, amount)| {
+            (name.to_owned(), if name == "cpu" { amount.milli() } else { amount.value() })
+        })
         .collect()
 }
 
@@ -54,7 +56,8 @@ pub fn pod_limits(pod: &Pod) -> Amounts {
 
 /// The quality-of-service class that follows from a pod's spec.
 pub fn qos_class(pod: &Pod) -> PodQOSClass {
-    PodQOSClass::parse(api_kinds::pod::qos_class(pod.spec().json())).unwrap_or(PodQOSClass::BestEffort)
+    PodQOSClass::parse(api_kinds::pod::qos_class(pod.spec().json()))
+        .unwrap_or(PodQOSClass::BestEffort)
 }
 
 /// Whether the node must keep a pod under pressure: a static pod, or one of a system priority.
@@ -64,14 +67,20 @@ pub fn is_critical(pod: &Pod) -> bool {
 
 /// Whether a pod comes from a file on the node: the API has never stored it.
 pub fn is_static(pod: &Pod) -> bool {
-    pod.metadata().annotations().at(SOURCE_ANNOTATION) == "file" && pod.metadata().resource_version().is_empty()
+    pod.metadata().annotations().at(SOURCE_ANNOTATION) == "file"
+        && pod.metadata().resource_version().is_empty()
 }
 
 /// The `oom_score_adj` of a container: the less of the machine's memory it requests, the sooner the kernel kills it.
 pub fn oom_score_adj(pod: &Pod, container: &ContainerSpec, machine_bytes: i64) -> i64 {
     let request = amounts(container.resources().requests()).get("memory").copied().unwrap_or(0);
     match qos_class(pod) {
-        class if class == PodQOSClass::Guaranteed || pod.spec().priority() > Some(CRITICAL_PRIORITY) => -997,
+        class
+            if class == PodQOSClass::Guaranteed
+                || pod.spec().priority() > Some(CRITICAL_PRIORITY) =>
+        {
+            -997
+        }
         PodQOSClass::BestEffort => 1000,
         _ => (1000 - request.saturating_mul(1000) / machine_bytes.max(1)).clamp(3, 999),
     }
@@ -112,8 +121,10 @@ impl Limits {
         let limit = |name: &str| limits.get(name).copied().filter(|amount| *amount > 0);
         let pages = |(name, bytes): (&String, &i64)| Some((page_size(name)?, *bytes));
         Self {
-            cpu_shares: (requests.get("cpu").unwrap_or(&0).saturating_mul(1024) / 1000).clamp(SHARES.0, SHARES.1),
-            cpu_quota_us: limit("cpu").map(|milli| milli.saturating_mul(CPU_PERIOD_US / 1000).max(QUOTA_MIN_US)),
+            cpu_shares: (requests.get("cpu").unwrap_or(&0).saturating_mul(1024) / 1000)
+                .clamp(SHARES.0, SHARES.1),
+            cpu_quota_us: limit("cpu")
+                .map(|milli| milli.saturating_mul(CPU_PERIOD_US / 1000).max(QUOTA_MIN_US)),
             memory_bytes: limit("memory"),
             tasks: None,
             huge_pages: limits.iter().filter_map(pages).collect(),
@@ -134,7 +145,8 @@ impl Limits {
     /// The limits of a pod's cgroup. One container without a limit leaves the pod without it.
     pub fn of_pod(pod: &Pod) -> Self {
         let mut limits = Self::new(&pod_requests(pod), &pod_limits(pod));
-        for container in containers::all(pod).filter(|container| container.role != Role::Ephemeral) {
+        for container in containers::all(pod).filter(|container| container.role != Role::Ephemeral)
+        {
             let own = Self::of_container(pod, container.spec);
             limits.cpu_quota_us = own.cpu_quota_us.and(limits.cpu_quota_us);
             limits.memory_bytes = own.memory_bytes.and(limits.memory_bytes);
@@ -169,10 +181,16 @@ impl Limits {
 
     /// The files of a cgroup and their contents. A file's name begins with its controller.
     pub fn files(&self, version: CgroupVersion) -> Vec<(String, String)> {
-        let (unlimited, suffix) = if version == CgroupVersion::V1 { ("-1", "limit_in_bytes") } else { ("max", "max") };
-        let shown = |limit: Option<i64>| limit.map_or_else(|| unlimited.to_owned(), |limit| limit.to_string());
+        let (unlimited, suffix) =
+            if version == CgroupVersion::V1 { ("-1", "limit_in_bytes") } else { ("max", "max") };
+        let shown = |limit: Option<i64>| {
+            limit.map_or_else(|| unlimited.to_owned(), |limit| limit.to_string())
+        };
         let cpu = match version {
-            CgroupVersion::V1 => [("shares", self.cpu_shares.to_string()), ("cfs_quota_us", shown(self.cpu_quota_us))],
+            CgroupVersion::V1 => [
+                ("shares", self.cpu_shares.to_string()),
+                ("cfs_quota_us", shown(self.cpu_quota_us)),
+            ],
             CgroupVersion::V2 => [
                 ("weight", self.cpu_weight().to_string()),
                 ("max", format!("{} {CPU_PERIOD_US}", shown(self.cpu_quota_us))),
@@ -182,7 +200,9 @@ impl Limits {
         files.push((format!("memory.{suffix}"), shown(self.memory_bytes)));
         files.extend(self.tasks.map(|tasks| ("pids.max".to_owned(), tasks.to_string())));
         files.extend(
-            self.huge_pages.iter().map(|(size, bytes)| (format!("hugetlb.{size}.{suffix}"), bytes.to_string())),
+            self.huge_pages
+                .iter()
+                .map(|(size, bytes)| (format!("hugetlb.{size}.{suffix}"), bytes.to_string())),
         );
         files
     }
@@ -197,8 +217,13 @@ mod tests {
     #[test]
     fn a_container_without_a_request_weighs_the_pods_limit() {
         let pod = json!({"spec": {"resources": {"limits": {"cpu": "250m"}}}});
-        for (container, shares) in [(json!({}), 256), (json!({"resources": {"requests": {"cpu": "0"}}}), 2)] {
-            assert_eq!(Limits::of_container(Pod::of(&pod), ContainerSpec::of(&container)).cpu_shares, shares);
+        for (container, shares) in
+            [(json!({}), 256), (json!({"resources": {"requests": {"cpu": "0"}}}), 2)]
+        {
+            assert_eq!(
+                Limits::of_container(Pod::of(&pod), ContainerSpec::of(&container)).cpu_shares,
+                shares
+            );
         }
     }
 
@@ -210,7 +235,11 @@ mod tests {
             "containers": [{"resources": {"limits": {"cpu": "200m", "memory": "1Gi", "hugepages-2Mi": "2Mi"}}}],
         }});
         let shown = |version| {
-            Limits::of_pod(Pod::of(&pod)).files(version).iter().map(|(f, v)| format!("{f}={v};")).collect::<String>()
+            Limits::of_pod(Pod::of(&pod))
+                .files(version)
+                .iter()
+                .map(|(f, v)| format!("{f}={v};"))
+                .collect::<String>()
         };
         assert_eq!(
             shown(CgroupVersion::V1),

@@ -14,7 +14,8 @@ use super::limits::SOURCE_ANNOTATION;
 /// Says what is wrong with it.
 pub fn static_pod(manifest: &[u8], node: &str, uid: &str) -> Result<Pod, String> {
     let schema = Schema::of(&POD).ok_or("the schema of pods is missing")?;
-    let decoded = decode(schema, manifest, Format::Yaml, FieldValidation::Strict).map_err(|error| error.to_string())?;
+    let decoded = decode(schema, manifest, Format::Yaml, FieldValidation::Strict)
+        .map_err(|error| error.to_string())?;
     let mut pod = Pod::from_json(decoded.object);
     if pod.kind() != "Pod" {
         return Err("its kind is not Pod".to_owned());
@@ -25,12 +26,17 @@ pub fn static_pod(manifest: &[u8], node: &str, uid: &str) -> Result<Pod, String>
         metadata.set_namespace("default");
     }
     metadata.remove(ObjectMeta::RESOURCE_VERSION);
-    let toleration = typed!(Toleration { operator: TolerationOperator::Exists, effect: TaintEffect::NoExecute });
+    let toleration =
+        typed!(Toleration { operator: TolerationOperator::Exists, effect: TaintEffect::NoExecute });
     fill!(pod, spec: { node_name: node, tolerations: vec![toleration] }, status: PodStatus::default());
     let object = pod.json_mut();
     (POD.strategy.default)(object);
     fill_zero_values(schema, object);
-    match api_kinds::meta::validate(&POD, object).into_iter().chain((POD.strategy.validate)(object)).next() {
+    match api_kinds::meta::validate(&POD, object)
+        .into_iter()
+        .chain((POD.strategy.validate)(object))
+        .next()
+    {
         Some(cause) => Err(format!("{}: {}", cause.field, cause.message)),
         None => Ok(pod),
     }
@@ -44,9 +50,16 @@ mod tests {
 
     #[test]
     fn a_manifest_is_defaulted_or_refused() {
-        let read = |rest: &str| static_pod(format!("apiVersion: v1\nkind: Pod\n{rest}").as_bytes(), "n", "u");
-        let pod = read("metadata: {name: p}\nspec: {containers: [{name: c, image: i}]}").unwrap().into_json();
-        assert_eq!((text(&pod["metadata"], "name"), text(&pod["spec"], "restartPolicy")), ("p-n", "Always"));
+        let read = |rest: &str| {
+            static_pod(format!("apiVersion: v1\nkind: Pod\n{rest}").as_bytes(), "n", "u")
+        };
+        let pod = read("metadata: {name: p}\nspec: {containers: [{name: c, image: i}]}")
+            .unwrap()
+            .into_json();
+        assert_eq!(
+            (text(&pod["metadata"], "name"), text(&pod["spec"], "restartPolicy")),
+            ("p-n", "Always")
+        );
         for (manifest, field) in [
             ("metadata: {name: p}", "spec.containers"),
             ("metadata: {name: ../p}", "metadata.name"),

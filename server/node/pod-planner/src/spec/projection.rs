@@ -61,9 +61,11 @@ impl SourceKind {
     /// The data that variables can come from: a ConfigMap's `binaryData` is for volumes only.
     pub(super) fn variables(self, object: &Value) -> BTreeMap<String, Vec<u8>> {
         match self {
-            Self::ConfigMap => {
-                ConfigMap::of(object).data().iter().map(|(key, text)| (key.to_owned(), text.into())).collect()
-            }
+            Self::ConfigMap => ConfigMap::of(object)
+                .data()
+                .iter()
+                .map(|(key, text)| (key.to_owned(), text.into()))
+                .collect(),
             Self::Secret => Secret::of(object).data().iter().map(decoded).collect(),
         }
     }
@@ -83,7 +85,11 @@ impl Reference {
         Self { kind, name: name.to_owned() }
     }
 
-    pub(super) fn data(&self, sources: &Sources, optional: bool) -> Result<BTreeMap<String, Vec<u8>>, String> {
+    pub(super) fn data(
+        &self,
+        sources: &Sources,
+        optional: bool,
+    ) -> Result<BTreeMap<String, Vec<u8>>, String> {
         match sources.get(self) {
             Some(object) => Ok(self.kind.data(object)),
             None if optional => Ok(BTreeMap::new()),
@@ -118,7 +124,10 @@ impl Projection {
             (vec![source], secret.default_mode())
         } else {
             let downward = volume.downward_api().present()?;
-            (vec![typed!(VolumeProjection { downward_api: { items: downward.items() } })], downward.default_mode())
+            (
+                vec![typed!(VolumeProjection { downward_api: { items: downward.items() } })],
+                downward.default_mode(),
+            )
         };
         Some(Self { sources, default_mode: mode(default_mode).unwrap_or(0o644) })
     }
@@ -151,9 +160,15 @@ impl Projection {
         let mut add = |path: &str, content: Vec<u8>, mode: Option<u32>| {
             bytes += path.len() + content.len();
             if bytes > VOLUME_BYTES_MAX {
-                return Err(format!("the files of the volume exceed {} MiB", VOLUME_BYTES_MAX >> 20));
+                return Err(format!(
+                    "the files of the volume exceed {} MiB",
+                    VOLUME_BYTES_MAX >> 20
+                ));
             }
-            files.insert(path.to_owned(), File { content, mode: mode.unwrap_or(self.default_mode), user: None });
+            files.insert(
+                path.to_owned(),
+                File { content, mode: mode.unwrap_or(self.default_mode), user: None },
+            );
             Ok(())
         };
         for source in &self.sources {
@@ -185,8 +200,12 @@ impl Projection {
         }
         // When the pod's user or group reads the credentials, others need not.
         let user = common_user(downward.pod);
-        let private = (user.is_some() || downward.pod.spec().security_context().fs_group().is_some()).then_some(0o600);
-        credentials.iter().try_for_each(|(path, content)| add(path, content.clone().into_bytes(), private))?;
+        let private = (user.is_some()
+            || downward.pod.spec().security_context().fs_group().is_some())
+        .then_some(0o600);
+        credentials
+            .iter()
+            .try_for_each(|(path, content)| add(path, content.clone().into_bytes(), private))?;
         for (path, _) in credentials {
             files.entry(path.clone()).and_modify(|file| file.user = user);
         }
@@ -224,15 +243,23 @@ mod tests {
 
     #[test]
     fn a_token_is_private_when_the_pod_has_a_user_or_a_group() {
-        let projection = Projection::of(Volume::of(&json!({"projected": {"defaultMode": 0o444}}))).unwrap();
+        let projection =
+            Projection::of(Volume::of(&json!({"projected": {"defaultMode": 0o444}}))).unwrap();
         for (security, expected) in [
             (json!({}), (0o444, None)),
             (json!({"runAsUser": 7}), (0o600, Some(7))),
             (json!({"fsGroup": 8}), (0o600, None)),
         ] {
             let pod = json!({"spec": {"securityContext": security, "containers": [{}]}});
-            let downward = Downward { pod: Pod::of(&pod), pod_ips: &[], host_ip: "", allocatable: MapOf::absent() };
-            let files = projection.files(&downward, &Sources::new(), &[("token".into(), "t".into())]).unwrap();
+            let downward = Downward {
+                pod: Pod::of(&pod),
+                pod_ips: &[],
+                host_ip: "",
+                allocatable: MapOf::absent(),
+            };
+            let files = projection
+                .files(&downward, &Sources::new(), &[("token".into(), "t".into())])
+                .unwrap();
             assert_eq!((files["token"].mode, files["token"].user), expected, "{security}");
         }
     }
@@ -240,8 +267,14 @@ mod tests {
     #[test]
     fn binary_data_is_for_volumes_only() {
         let reference = Reference { kind: SourceKind::ConfigMap, name: "c".to_owned() };
-        let sources = Sources::from([(reference.clone(), json!({"data": {"a": ""}, "binaryData": {"b": "AA=="}}))]);
-        assert_eq!(reference.kind.variables(&sources[&reference]).into_keys().collect::<Vec<_>>(), ["a"]);
+        let sources = Sources::from([(
+            reference.clone(),
+            json!({"data": {"a": ""}, "binaryData": {"b": "AA=="}}),
+        )]);
+        assert_eq!(
+            reference.kind.variables(&sources[&reference]).into_keys().collect::<Vec<_>>(),
+            ["a"]
+        );
         assert_eq!(reference.data(&sources, false).unwrap()["b"], [0]);
     }
 }

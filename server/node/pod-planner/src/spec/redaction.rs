@@ -13,7 +13,9 @@ use super::projection::SourceKind;
 /// Names a variable with a NUL byte.
 pub fn check_environment(env: &Environment) -> Result<(), String> {
     match env.iter().find(|(_, value)| value.contains('\0')) {
-        Some((name, _)) => Err(format!("the value of the environment variable {name} contains a NUL byte")),
+        Some((name, _)) => {
+            Err(format!("the value of the environment variable {name} contains a NUL byte"))
+        }
         None => Ok(()),
     }
 }
@@ -24,7 +26,8 @@ pub fn runtime_message(container: &ContainerSpec, message: String) -> String {
     let program = container.command().iter().chain(container.args()).next();
     let expands = program.is_some_and(|program| program.contains("$("))
         || container.volume_mounts().iter().any(|mount| mount.has(VolumeMount::SUB_PATH_EXPR));
-    let has_secret = || env::references(container).iter().any(|reference| reference.kind == SourceKind::Secret);
+    let has_secret =
+        || env::references(container).iter().any(|reference| reference.kind == SourceKind::Secret);
     if expands && !message.is_empty() && has_secret() {
         return "the runtime could not start the container: <secret contents redacted>".to_owned();
     }
@@ -55,7 +58,10 @@ mod tests {
             ("configMapRef", json!({"command": ["$(KEY)"]}), true),
         ] {
             container["envFrom"] = json!([{source: {"name": "s"}}]);
-            let message = runtime_message(ContainerSpec::of(&container), "exec: canary: not found".to_owned());
+            let message = runtime_message(
+                ContainerSpec::of(&container),
+                "exec: canary: not found".to_owned(),
+            );
             assert_eq!(message.contains("canary"), is_shown, "{container}");
         }
     }

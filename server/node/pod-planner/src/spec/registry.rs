@@ -53,7 +53,8 @@ impl Keyring {
 
     /// The logins for a repository, the most specific first.
     pub fn lookup(&self, repository: &str) -> Vec<Login> {
-        let mut found: Vec<_> = self.0.iter().filter(|(pattern, _)| matches(pattern, repository)).collect();
+        let mut found: Vec<_> =
+            self.0.iter().filter(|(pattern, _)| matches(pattern, repository)).collect();
         // In this order a path comes before its prefixes, and a name before `*`.
         found.sort_by(|(a, _), (b, _)| b.cmp(a));
         found.into_iter().map(|(_, login)| login.clone()).collect()
@@ -62,16 +63,24 @@ impl Keyring {
 
 /// Go reads the names of fields in any case, and tools write them so.
 fn field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
-    object.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+    object
+        .as_object()?
+        .iter()
+        .find(|(key, _)| key.eq_ignore_ascii_case(name))
+        .map(|(_, value)| value)
 }
 
 /// `auth` is `user:password` in Base64, padded or not, and goes before the two fields.
 fn login(entry: &Value, owner: Option<&str>) -> Option<Login> {
-    let [mut username, mut password, identity_token, auth] = ["username", "password", "identitytoken", "auth"]
-        .map(|name| field(entry, name).and_then(Value::as_str).unwrap_or_default().to_owned());
+    let [mut username, mut password, identity_token, auth] =
+        ["username", "password", "identitytoken", "auth"]
+            .map(|name| field(entry, name).and_then(Value::as_str).unwrap_or_default().to_owned());
     if !auth.is_empty() {
-        let both = String::from_utf8(STANDARD_NO_PAD.decode(auth.replace(['\r', '\n', '='], "")).ok()?).ok()?;
-        (username, password) = both.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))?;
+        let both =
+            String::from_utf8(STANDARD_NO_PAD.decode(auth.replace(['\r', '\n', '='], "")).ok()?)
+                .ok()?;
+        (username, password) =
+            both.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))?;
     }
     if password.is_empty() && !identity_token.is_empty() {
         // The runtime would prefer the user, who is a placeholder then.
@@ -105,7 +114,11 @@ fn matches_label(pattern: &str, label: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == label };
     let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
     let between = label.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
-    between.and_then(|text| middle.split('*').try_fold(text, |text, part| Some(text.split_once(part)?.1))).is_some()
+    between
+        .and_then(|text| {
+            middle.split('*').try_fold(text, |text, part| Some(text.split_once(part)?.1))
+        })
+        .is_some()
 }
 
 #[cfg(test)]
@@ -118,7 +131,9 @@ mod tests {
     fn lookup(auths: Value, image: &str) -> Vec<String> {
         let mut keyring = Keyring::default();
         keyring.add_config(&json!({"auths": auths}), None);
-        let shown = |login: &Login| format!("{}:{}:{}", login.username, login.password, login.identity_token);
+        let shown = |login: &Login| {
+            format!("{}:{}:{}", login.username, login.password, login.identity_token)
+        };
         keyring.lookup(&repository(image).unwrap()).iter().map(shown).collect()
     }
 
@@ -162,7 +177,11 @@ mod tests {
             (json!({"auth": "dTo=", "identitytoken": "t"}), "::t"),
             (json!({"auth": "?"}), ""),
         ] {
-            assert_eq!(lookup(json!({"example.com": entry}), "example.com/app").concat(), expected, "{entry}");
+            assert_eq!(
+                lookup(json!({"example.com": entry}), "example.com/app").concat(),
+                expected,
+                "{entry}"
+            );
         }
     }
 }

@@ -30,7 +30,13 @@ impl FromStr for SwapBehavior {
 
 impl SwapBehavior {
     /// The bytes of swap of a container, on a machine with this much memory and swap.
-    pub fn limit(self, pod: &Pod, container: &ContainerSpec, memory_bytes: i64, swap_bytes: i64) -> i64 {
+    pub fn limit(
+        self,
+        pod: &Pod,
+        container: &ContainerSpec,
+        memory_bytes: i64,
+        swap_bytes: i64,
+    ) -> i64 {
         let [request, limit] = [container.resources().requests(), container.resources().limits()]
             .map(|list| amounts(list).get("memory").copied().unwrap_or(0));
         let swaps = self == Self::LimitedSwap
@@ -64,7 +70,11 @@ mod tests {
         ] {
             let container = json!({"resources": resources});
             let pod = json!({"spec": {"priority": priority, "containers": [container.clone()]}});
-            assert_eq!(behavior.limit(Pod::of(&pod), ContainerSpec::of(&container), 1024, 2000), expected, "{pod}");
+            assert_eq!(
+                behavior.limit(Pod::of(&pod), ContainerSpec::of(&container), 1024, 2000),
+                expected,
+                "{pod}"
+            );
         }
     }
 }

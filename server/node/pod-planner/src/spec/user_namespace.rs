@@ -10,17 +10,25 @@ const OWNER: &str = "kubelet";
 
 /// The ids for all pods, from the texts of `/etc/subuid` and `/etc/subgid`. Without an entry, all but the machine's own.
 pub fn pool(subuid: &str, subgid: &str) -> Result<Range<u32>, String> {
-    let [users, groups] = [subuid, subgid]
-        .map(|text| text.lines().filter_map(|line| line.strip_prefix(OWNER)?.strip_prefix(':')).collect::<Vec<_>>());
+    let [users, groups] = [subuid, subgid].map(|text| {
+        text.lines()
+            .filter_map(|line| line.strip_prefix(OWNER)?.strip_prefix(':'))
+            .collect::<Vec<_>>()
+    });
     let entry = match users[..] {
-        _ if users != groups => return Err(format!("/etc/subuid and /etc/subgid give {OWNER} different ids")),
+        _ if users != groups => {
+            return Err(format!("/etc/subuid and /etc/subgid give {OWNER} different ids"));
+        }
         [] => return Ok(IDS_PER_POD..u32::MAX),
         [entry] => entry,
         _ => return Err(format!("/etc/subuid gives {OWNER} more than one range")),
     };
-    let number = |text: &str| text.trim().parse::<u32>().ok().filter(|n| *n > 0 && n.is_multiple_of(IDS_PER_POD));
+    let number = |text: &str| {
+        text.trim().parse::<u32>().ok().filter(|n| *n > 0 && n.is_multiple_of(IDS_PER_POD))
+    };
     let (first, count) = entry.split_once(':').unwrap_or_default();
-    let pool = number(first).zip(number(count)).map(|(first, count)| first..first.saturating_add(count));
+    let pool =
+        number(first).zip(number(count)).map(|(first, count)| first..first.saturating_add(count));
     pool.ok_or_else(|| {
         format!("the ids of {OWNER} in /etc/subuid must begin at, and count, a multiple of {IDS_PER_POD}")
     })
@@ -28,8 +36,8 @@ pub fn pool(subuid: &str, subgid: &str) -> Result<Range<u32>, String> {
 
 /// The first id of a block that no pod has. `taken` has the first id of each pod.
 pub fn allocate(pool: &Range<u32>, taken: &BTreeSet<u32>) -> Option<u32> {
-    let mut blocks =
-        (0..pool.end.saturating_sub(pool.start) / IDS_PER_POD).map(|block| pool.start + block * IDS_PER_POD);
+    let mut blocks = (0..pool.end.saturating_sub(pool.start) / IDS_PER_POD)
+        .map(|block| pool.start + block * IDS_PER_POD);
     blocks.find(|first| !taken.contains(first))
 }
 

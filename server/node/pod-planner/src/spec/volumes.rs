@@ -5,8 +5,8 @@ use std::path::{Component, Path, PathBuf};
 
 use api_kinds::selector::NodeSelector;
 use api_types::core::{
-    CSIPersistentVolumeSource, NFSVolumeSource, Node, PersistentVolume, PersistentVolumeMode, PersistentVolumeSpec,
-    Pod, Volume,
+    CSIPersistentVolumeSource, NFSVolumeSource, Node, PersistentVolume, PersistentVolumeMode,
+    PersistentVolumeSpec, Pod, Volume,
 };
 use api_types::{View, typed};
 
@@ -16,34 +16,49 @@ use super::containers::{self, Container};
 /// not among them, since the runtime mounts those.
 pub fn needed(pod: &Pod) -> impl Iterator<Item = &Volume> {
     let is_used = move |name: &str| is_mounted(pod, name) || is_device(pod, name);
-    pod.spec().volumes().iter().filter(move |volume| !volume.image().is_present() && is_used(volume.name()))
+    pod.spec()
+        .volumes()
+        .iter()
+        .filter(move |volume| !volume.image().is_present() && is_used(volume.name()))
 }
 
 fn is_mounted(pod: &Pod, volume: &str) -> bool {
-    containers::all(pod).any(|container| container.spec.volume_mounts().iter().any(|mount| mount.name() == volume))
+    containers::all(pod)
+        .any(|container| container.spec.volume_mounts().iter().any(|mount| mount.name() == volume))
 }
 
 fn is_device(pod: &Pod, volume: &str) -> bool {
-    containers::all(pod).any(|container| container.spec.volume_devices().iter().any(|device| device.name() == volume))
+    containers::all(pod).any(|container| {
+        container.spec.volume_devices().iter().any(|device| device.name() == volume)
+    })
 }
 
 /// The name of the PersistentVolumeClaim behind a volume, if it has one.
 pub fn claim_name(pod: &Pod, volume: &Volume) -> Option<String> {
     match volume.persistent_volume_claim().present() {
         Some(claim) => Some(claim.claim_name().to_owned()),
-        None => volume.ephemeral().is_present().then(|| format!("{}-{}", pod.metadata().name(), volume.name())),
+        None => volume
+            .ephemeral()
+            .is_present()
+            .then(|| format!("{}-{}", pod.metadata().name(), volume.name())),
     }
 }
 
 /// Whether the status shows that a container was started. Such a pod keeps its volumes, whatever a new one would be refused for.
 pub fn has_run(pod: &Pod) -> bool {
-    let has_id =
-        |container: Container<'_>| container.status(pod.status()).is_some_and(|it| !it.container_id().is_empty());
+    let has_id = |container: Container<'_>| {
+        container.status(pod.status()).is_some_and(|it| !it.container_id().is_empty())
+    };
     containers::all(pod).any(has_id)
 }
 
 /// Why a node cannot give a pod a PersistentVolume as its volume of this name.
-pub fn refusal(pod: &Pod, name: &str, persistent: &PersistentVolumeSpec, node: &Node) -> Option<String> {
+pub fn refusal(
+    pod: &Pod,
+    name: &str,
+    persistent: &PersistentVolumeSpec,
+    node: &Node,
+) -> Option<String> {
     let is_block = persistent.volume_mode() == Some(PersistentVolumeMode::Block);
     if is_block && is_mounted(pod, name) {
         Some(format!("volume {name} has volumeMode Block, but is specified in volumeMounts"))
@@ -67,7 +82,11 @@ pub fn mount_options(persistent: &PersistentVolume) -> Vec<String> {
 /// An NFS volume's source, as `mount` takes it.
 pub fn nfs_export(nfs: &NFSVolumeSource) -> String {
     let (server, path) = (nfs.server(), nfs.path());
-    if server.parse::<Ipv6Addr>().is_ok() { format!("[{server}]:{path}") } else { format!("{server}:{path}") }
+    if server.parse::<Ipv6Addr>().is_ok() {
+        format!("[{server}]:{path}")
+    } else {
+        format!("{server}:{path}")
+    }
 }
 
 /// The group that containers need for a volume's files, and are added to.
@@ -85,7 +104,8 @@ pub fn inline_source(volume: &Volume) -> PersistentVolumeSpec {
 /// The user that all containers of a pod are told to run as, if there is one. It owns the pod's tokens.
 pub fn common_user(pod: &Pod) -> Option<u32> {
     let shared = pod.spec().security_context().run_as_user();
-    let mut users = containers::all(pod).map(|c| c.spec.security_context().run_as_user().or(shared));
+    let mut users =
+        containers::all(pod).map(|c| c.spec.security_context().run_as_user().or(shared));
     let first = users.next()??;
     users.all(|user| user == Some(first)).then_some(first)?.try_into().ok()
 }
@@ -130,8 +150,13 @@ mod tests {
 
     #[test]
     fn an_nfs_servers_ipv6_address_gets_brackets() {
-        for (server, expected) in [("nas", "nas:/a"), ("fd00::1", "[fd00::1]:/a"), ("[fd00::1]", "[fd00::1]:/a")] {
-            assert_eq!(nfs_export(NFSVolumeSource::of(&json!({"server": server, "path": "/a"}))), expected);
+        for (server, expected) in
+            [("nas", "nas:/a"), ("fd00::1", "[fd00::1]:/a"), ("[fd00::1]", "[fd00::1]:/a")]
+        {
+            assert_eq!(
+                nfs_export(NFSVolumeSource::of(&json!({"server": server, "path": "/a"}))),
+                expected
+            );
         }
     }
 
@@ -141,21 +166,32 @@ mod tests {
         for (mode, list, host, expected) in [
             ("Filesystem", "volumeMounts", "here", None),
             ("Block", "volumeDevices", "here", None),
-            ("Block", "volumeMounts", "here", Some("volume v has volumeMode Block, but is specified in volumeMounts")),
+            (
+                "Block",
+                "volumeMounts",
+                "here",
+                Some("volume v has volumeMode Block, but is specified in volumeMounts"),
+            ),
             (
                 "Filesystem",
                 "volumeDevices",
                 "here",
                 Some("volume v has volumeMode Filesystem, but is specified in volumeDevices"),
             ),
-            ("Filesystem", "volumeMounts", "there", Some("NodeAffinity check failed: no matching NodeSelectorTerms")),
+            (
+                "Filesystem",
+                "volumeMounts",
+                "there",
+                Some("NodeAffinity check failed: no matching NodeSelectorTerms"),
+            ),
         ] {
             let mut pod = json!({"spec": {"containers": [{}]}});
             pod["spec"]["containers"][0][list] = json!([{"name": "v"}]);
             let terms = json!([{"matchExpressions": [{"key": "host", "operator": "In", "values": [host]}]}]);
             let spec = json!({"volumeMode": mode, "nodeAffinity": {"required": {"nodeSelectorTerms": terms}}});
             assert_eq!(
-                refusal(Pod::of(&pod), "v", PersistentVolumeSpec::of(&spec), Node::of(&node)).as_deref(),
+                refusal(Pod::of(&pod), "v", PersistentVolumeSpec::of(&spec), Node::of(&node))
+                    .as_deref(),
                 expected
             );
         }
@@ -189,7 +225,11 @@ mod tests {
             ("/abc", None),
         ] {
             let path = container_path(mount_path);
-            assert_eq!(enclosing(&all, &path), expected.map(|(index, rest)| (index, Path::new(rest))), "{mount_path}");
+            assert_eq!(
+                enclosing(&all, &path),
+                expected.map(|(index, rest)| (index, Path::new(rest))),
+                "{mount_path}"
+            );
         }
     }
 }

@@ -50,14 +50,25 @@ impl PodLease {
     /// may have decided to replace the pod.
     #[must_use]
     pub fn renewed(self, sent_us: i64, now_us: i64) -> Self {
-        if now_us < self.stop_at_us() { Self { renewed_us: self.renewed_us.max(sent_us), ..self } } else { self }
+        if now_us < self.stop_at_us() {
+            Self { renewed_us: self.renewed_us.max(sent_us), ..self }
+        } else {
+            self
+        }
     }
 }
 
 /// The failure of a pod whose lease has expired.
 pub fn expired(failover: Failover) -> Kill {
-    let kill = Kill::new("NodeLeaseExpired", "Pod was stopped: its node could not renew its lease in time.");
-    Kill { grace_max_s: Some((failover.kill_us() - failover.stop_us()) / 1_000_000), disruption: true, ..kill }
+    let kill = Kill::new(
+        "NodeLeaseExpired",
+        "Pod was stopped: its node could not renew its lease in time.",
+    );
+    Kill {
+        grace_max_s: Some((failover.kill_us() - failover.stop_us()) / 1_000_000),
+        disruption: true,
+        ..kill
+    }
 }
 
 #[cfg(test)]
@@ -79,7 +90,11 @@ mod tests {
         ] {
             let lease = lease.renewed(sent_s * 1_000_000, acknowledged_s * 1_000_000);
             let found = [lease.stop_at_us(), lease.kill_at_us()].map(|us| us / 1_000_000);
-            assert_eq!(found, [stop_s, kill_s], "sent at {sent_s}, acknowledged at {acknowledged_s}");
+            assert_eq!(
+                found,
+                [stop_s, kill_s],
+                "sent at {sent_s}, acknowledged at {acknowledged_s}"
+            );
         }
     }
 }

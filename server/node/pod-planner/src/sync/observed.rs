@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_kinds::pod::requests::ResourceList;
 use api_types::View;
-use api_types::core::{ContainerStateTerminated, ContainerUser, Pod, PodStatus, ResourceRequirements};
+use api_types::core::{
+    ContainerStateTerminated, ContainerUser, Pod, PodStatus, ResourceRequirements,
+};
 
 use super::probe::Health;
 use crate::spec::containers;
@@ -102,7 +104,12 @@ pub struct Kill {
 impl Kill {
     /// A failure that the pod is to blame for, with its full grace period.
     pub fn new(reason: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { reason: reason.into(), message: message.into(), grace_max_s: None, disruption: false }
+        Self {
+            reason: reason.into(),
+            message: message.into(),
+            grace_max_s: None,
+            disruption: false,
+        }
     }
 
     /// The failure of a pod that the node does not take.
@@ -112,12 +119,18 @@ impl Kill {
 
     /// The failure of a pod that makes room for a critical one.
     pub fn preemption() -> Self {
-        Self { disruption: true, ..Self::new("Preempting", "Preempted in order to admit critical pod") }
+        Self {
+            disruption: true,
+            ..Self::new("Preempting", "Preempted in order to admit critical pod")
+        }
     }
 
     /// The failure of a pod that has reached its `activeDeadlineSeconds`.
     pub fn deadline_exceeded() -> Self {
-        Self::new("DeadlineExceeded", "Pod was active on the node longer than the specified deadline")
+        Self::new(
+            "DeadlineExceeded",
+            "Pod was active on the node longer than the specified deadline",
+        )
     }
 }
 
@@ -215,8 +228,10 @@ impl Observed {
     /// Records a failed action, which backs off longer than the last time.
     pub fn fail(&mut self, target: Target, reason: &'static str, message: String, at_us: i64) {
         let failure = self.failures.entry(target).or_default();
-        let backoff_us =
-            doubled(failure.backoff_us, if reason == "ErrImagePull" { CRASH_BACKOFF_US } else { RETRY_BACKOFF_US });
+        let backoff_us = doubled(
+            failure.backoff_us,
+            if reason == "ErrImagePull" { CRASH_BACKOFF_US } else { RETRY_BACKOFF_US },
+        );
         *failure = Failure { reason, message, at_us, backoff_us };
     }
 
@@ -228,7 +243,8 @@ impl Observed {
         if self.stopped.insert(id) {
             self.failures.remove(&target);
         } else {
-            let message = "the runtime has stopped a container, and still lists it as running".to_owned();
+            let message =
+                "the runtime has stopped a container, and still lists it as running".to_owned();
             self.fail(target.clone(), "FailedKillPod", message, at_us);
         }
         self.failures.get(&target)
@@ -236,7 +252,9 @@ impl Observed {
 
     /// The instances of a container that were started, the newest first.
     pub fn history<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Instance> {
-        self.instances.iter().filter(move |instance| instance.name == name && instance.state != State::Created)
+        self.instances
+            .iter()
+            .filter(move |instance| instance.name == name && instance.state != State::Created)
     }
 
     /// Adds the instances that `status` knows and the runtime has lost, so that none runs twice that must run once.
@@ -247,8 +265,12 @@ impl Observed {
             if self.history(container.name).next().is_some() {
                 continue;
             }
-            let end =
-                if entry.state().waiting().is_present() { entry.last_state() } else { entry.state() }.terminated();
+            let end = if entry.state().waiting().is_present() {
+                entry.last_state()
+            } else {
+                entry.state()
+            }
+            .terminated();
             self.instances.push(Instance {
                 id: id.to_owned(),
                 name: container.name.to_owned(),
@@ -256,8 +278,14 @@ impl Observed {
                 state: State::Exited,
                 started_us: end.started_at().us().unwrap_or(0),
                 finished_us: end.finished_at().us().unwrap_or(0),
-                exit_code: end.exit_code().and_then(|code| code.try_into().ok()).unwrap_or(LOST_EXIT_CODE),
-                reason: end.text(ContainerStateTerminated::REASON).unwrap_or("ContainerStatusUnknown").to_owned(),
+                exit_code: end
+                    .exit_code()
+                    .and_then(|code| code.try_into().ok())
+                    .unwrap_or(LOST_EXIT_CODE),
+                reason: end
+                    .text(ContainerStateTerminated::REASON)
+                    .unwrap_or("ContainerStatusUnknown")
+                    .to_owned(),
                 message: end.message().to_owned(),
                 image: container.spec.image().to_owned(),
                 image_id: entry.image_id().to_owned(),

@@ -84,7 +84,8 @@ pub struct Plan {
 /// Decides what to do next for a pod.
 pub fn step(pod: &Pod, observed: &Observed, now_us: i64) -> Plan {
     planted_panic!("pod", pod.spec().containers().first().map_or("", |first| first.name()));
-    let mut planner = Planner { progress: Progress::new(pod, observed), now_us, plan: Plan::default() };
+    let mut planner =
+        Planner { progress: Progress::new(pod, observed), now_us, plan: Plan::default() };
     if planner.progress.outcome().is_some() || observed.suspend_grace_s.is_some() {
         planner.end();
     } else {
@@ -101,9 +102,16 @@ pub fn is_ending(pod: &Pod, observed: &Observed) -> bool {
 
 /// The grace period of a pod's containers.
 pub fn grace_s(pod: &Pod, observed: &Observed) -> i64 {
-    let asked = pod.metadata().deletion_grace_period_seconds().or(pod.spec().termination_grace_period_seconds());
-    let most_s =
-        observed.kill.as_ref().and_then(|kill| kill.grace_max_s).or(observed.suspend_grace_s).unwrap_or(GRACE_MAX_S);
+    let asked = pod
+        .metadata()
+        .deletion_grace_period_seconds()
+        .or(pod.spec().termination_grace_period_seconds());
+    let most_s = observed
+        .kill
+        .as_ref()
+        .and_then(|kill| kill.grace_max_s)
+        .or(observed.suspend_grace_s)
+        .unwrap_or(GRACE_MAX_S);
     asked.unwrap_or(0).min(most_s).clamp(0, GRACE_MAX_S)
 }
 
@@ -123,7 +131,8 @@ impl Planner<'_> {
     /// Whether a time has come. If not, the plan asks to be made again then.
     fn is_due(&mut self, at_us: i64) -> bool {
         if at_us > self.now_us {
-            self.plan.again_at_us = Some(self.plan.again_at_us.map_or(at_us, |other| other.min(at_us)));
+            self.plan.again_at_us =
+                Some(self.plan.again_at_us.map_or(at_us, |other| other.min(at_us)));
         }
         at_us <= self.now_us
     }
@@ -137,7 +146,10 @@ impl Planner<'_> {
     fn propose(&mut self, action: Action) -> bool {
         let (observed, target) = (self.progress.observed, action.target());
         let free = !observed.busy.contains(&target)
-            && observed.failures.get(&target).is_none_or(|failure| self.has_passed(failure.backoff_us, failure.at_us));
+            && observed
+                .failures
+                .get(&target)
+                .is_none_or(|failure| self.has_passed(failure.backoff_us, failure.at_us));
         self.plan.actions.extend(free.then_some(action));
         free
     }
@@ -155,21 +167,33 @@ impl Planner<'_> {
     /// once, since the other containers may wait for what a sidecar's hook does.
     fn end(&mut self) {
         let Progress { pod, observed, .. } = self.progress;
-        let (since_us, grace_s) = (observed.ending_since_us.unwrap_or(self.now_us), grace_s(pod, observed));
-        let sidecars: Vec<_> = self.progress.of_role(Role::Sidecar).map(|container| container.name).collect();
-        let rank = |instance: &Instance| sidecars.iter().position(|name| *name == instance.name).unwrap_or(usize::MAX);
+        let (since_us, grace_s) =
+            (observed.ending_since_us.unwrap_or(self.now_us), grace_s(pod, observed));
+        let sidecars: Vec<_> =
+            self.progress.of_role(Role::Sidecar).map(|container| container.name).collect();
+        let rank = |instance: &Instance| {
+            sidecars.iter().position(|name| *name == instance.name).unwrap_or(usize::MAX)
+        };
         let alive = || observed.instances.iter().filter(|instance| instance.alive());
         let first = alive().map(rank).max();
         for instance in alive() {
             if Some(rank(instance)) == first || self.is_due(since_us + grace_s * 1_000_000) {
-                self.stop(instance, (grace_s - (self.now_us - since_us) / 1_000_000).min(grace_s).max(0));
+                self.stop(
+                    instance,
+                    (grace_s - (self.now_us - since_us) / 1_000_000).min(grace_s).max(0),
+                );
             } else if !observed.pre_stopped.contains(&instance.id)
-                && containers::named(pod, &instance.name).is_some_and(|c| c.spec.lifecycle().pre_stop().is_present())
+                && containers::named(pod, &instance.name)
+                    .is_some_and(|c| c.spec.lifecycle().pre_stop().is_present())
             {
                 self.propose(Action::PreStop(instance.id.clone()));
             }
         }
-        if first.is_none() && observed.busy.is_empty() && !observed.released && self.progress.outcome().is_some() {
+        if first.is_none()
+            && observed.busy.is_empty()
+            && !observed.released
+            && self.progress.outcome().is_some()
+        {
             self.propose(Action::Release);
         }
     }
@@ -180,7 +204,9 @@ impl Planner<'_> {
         for instance in observed.instances.iter().filter(|instance| instance.alive()) {
             let current = observed.sandbox().is_some() && self.progress.is_current(instance);
             match containers::named(pod, &instance.name) {
-                Some(container) if current && instance.state == State::Running => self.maintain(container, instance),
+                Some(container) if current && instance.state == State::Running => {
+                    self.maintain(container, instance)
+                }
                 _ => {
                     leftovers = true;
                     let is_reset = self.progress.superseded(instance);
@@ -197,7 +223,9 @@ impl Planner<'_> {
         if !observed.mounted {
             self.propose(Action::Mount);
         } else if observed.sandbox().is_none() {
-            self.propose(Action::RunSandbox { attempt: observed.sandboxes.first().map_or(0, |s| s.attempt + 1) });
+            self.propose(Action::RunSandbox {
+                attempt: observed.sandboxes.first().map_or(0, |s| s.attempt + 1),
+            });
         } else {
             self.start_next();
         }
@@ -212,14 +240,20 @@ impl Planner<'_> {
                 && resize::differs_in(policy.resource_name(), pod, container.spec, instance)
         };
         // An init container runs to its end, and a sidecar until it has started, whatever image the spec names by then.
-        let follows_image = container.role == Role::App || (container.role == Role::Sidecar && instance.health.started);
+        let follows_image = container.role == Role::App
+            || (container.role == Role::Sidecar && instance.health.started);
         let why = |what: &str, restarts: bool| match container.role {
             Role::App if restarts => format!("Container {name} {what}, will be restarted"),
             Role::App | Role::Ephemeral => format!("Container {name} {what}"),
             Role::Init | Role::Sidecar => format!("Init container {name} {what}"),
         };
         if follows_image && instance.image != container.spec.image() {
-            self.propose(Action::Stop { id, grace_s, why: why("definition changed", true), replace: true });
+            self.propose(Action::Stop {
+                id,
+                grace_s,
+                why: why("definition changed", true),
+                replace: true,
+            });
         } else if let Some(probe) = instance.health.failed {
             let own_s = container.spec.get(probe.field()).termination_grace_period_seconds();
             let grace_s = own_s.map_or(grace_s, |own_s| own_s.clamp(0, GRACE_MAX_S));
@@ -253,7 +287,13 @@ impl Planner<'_> {
 
     fn start(&mut self, container: Container<'_>) -> bool {
         let name = container.name.to_owned();
-        if self.progress.observed.instances.iter().any(|i| i.name == name && i.state == State::Created) {
+        if self
+            .progress
+            .observed
+            .instances
+            .iter()
+            .any(|i| i.name == name && i.state == State::Created)
+        {
             return false;
         }
         let Some(last) = self.progress.latest(container) else {
@@ -277,7 +317,10 @@ impl Planner<'_> {
             let garbage = match instance.state {
                 // An agent ended between creating and starting it.
                 State::Created => observed.starting.is_none(),
-                State::Exited => observed.history(&instance.name).skip(INSTANCES_KEPT).any(|old| old.id == instance.id),
+                State::Exited => observed
+                    .history(&instance.name)
+                    .skip(INSTANCES_KEPT)
+                    .any(|old| old.id == instance.id),
                 State::Running | State::Unknown => false,
             };
             if garbage {

@@ -45,7 +45,8 @@ impl Health {
     /// Before the first probe. What an earlier agent reported of the same instance holds, so that it stays in its Services.
     pub fn initial(container: Container<'_>, id: &str, status: &PodStatus) -> Self {
         let reported = container.status(status).filter(|entry| entry.container_id().ends_with(id));
-        let holds = |kind: Kind, reported| !container.spec.has(kind.field()) || reported == Some(true);
+        let holds =
+            |kind: Kind, reported| !container.spec.has(kind.field()) || reported == Some(true);
         Self {
             started: holds(Kind::Startup, reported.and_then(|entry| entry.started())),
             ready: holds(Kind::Readiness, reported.and_then(|entry| entry.ready())),

@@ -25,17 +25,23 @@ pub(super) struct Progress<'a> {
 /// The kubelet starts all of `spec.containers` before it notices an exit. So the containers that follow the one that has ended get
 /// their first start before the next run begins, unless that start fails.
 fn end_of_run_us(pod: &Pod, observed: &Observed, exit: &Instance) -> Option<i64> {
-    let successors = observed.history(&exit.name).filter(|instance| instance.attempt > exit.attempt);
+    let successors =
+        observed.history(&exit.name).filter(|instance| instance.attempt > exit.attempt);
     let next_run_us = successors.map(|instance| instance.created_us).min();
-    let can_start = next_run_us.is_none() && observed.sandbox().is_some_and(|sandbox| sandbox.id == exit.sandbox_id);
+    let can_start = next_run_us.is_none()
+        && observed.sandbox().is_some_and(|sandbox| sandbox.id == exit.sandbox_id);
     let apps = containers::all(pod).filter(|container| container.role == Role::App);
     let mut end_us = exit.finished_us.max(exit.created_us);
     for later in apps.skip_while(|container| container.name != exit.name).skip(1) {
         match observed.history(later.name).last() {
-            Some(first) if first.attempt == 0 && next_run_us.is_none_or(|us| first.created_us < us) => {
+            Some(first)
+                if first.attempt == 0 && next_run_us.is_none_or(|us| first.created_us < us) =>
+            {
                 end_us = end_us.max(first.created_us);
             }
-            None if can_start && !observed.failures.contains_key(&Target::Container(later.name.to_owned())) => {
+            None if can_start
+                && !observed.failures.contains_key(&Target::Container(later.name.to_owned())) =>
+            {
                 return None;
             }
             _ => {}
@@ -50,7 +56,11 @@ impl<'a> Progress<'a> {
             let rule = || containers::named(pod, &instance.name)?.rule_for(instance.exit_code);
             instance.state == State::Exited && rule() == Some(RESTART_ALL)
         };
-        let ends = observed.instances.iter().filter(restarts_all).filter_map(|exit| end_of_run_us(pod, observed, exit));
+        let ends = observed
+            .instances
+            .iter()
+            .filter(restarts_all)
+            .filter_map(|exit| end_of_run_us(pod, observed, exit));
         Self { pod, observed, restart_all_us: ends.max() }
     }
 
@@ -76,7 +86,8 @@ impl<'a> Progress<'a> {
 
     /// Whether an instance belongs to the pod's present run. A new sandbox begins a new run, with the init containers.
     pub fn is_current(&self, instance: &Instance) -> bool {
-        self.observed.sandboxes.first().is_some_and(|s| s.id == instance.sandbox_id) && !self.superseded(instance)
+        self.observed.sandboxes.first().is_some_and(|s| s.id == instance.sandbox_id)
+            && !self.superseded(instance)
     }
 
     /// Whether an instance that has ended gets a successor.
@@ -88,8 +99,10 @@ impl<'a> Progress<'a> {
 
     /// How long after the end of an instance its successor starts. Another image or other resources may fare better.
     pub fn backoff_us(&self, container: Container<'_>, ended: &Instance) -> i64 {
-        let ran_long = ended.started_us > 0 && ended.finished_us - ended.started_us >= BACKOFF_RESET_US;
-        let is_resized = ended.resources.as_ref().is_some_and(|had| had != container.spec.resources());
+        let ran_long =
+            ended.started_us > 0 && ended.finished_us - ended.started_us >= BACKOFF_RESET_US;
+        let is_resized =
+            ended.resources.as_ref().is_some_and(|had| had != container.spec.resources());
         if ran_long || is_resized || ended.image != container.spec.image() {
             0
         } else if self.superseded(ended) {
@@ -108,7 +121,9 @@ impl<'a> Progress<'a> {
     /// The init containers and sidecars that the pod still waits for, in order.
     pub fn pending_init(&self) -> Vec<Container<'a>> {
         let mut pending = Vec::new();
-        for container in containers::all(self.pod).filter(|container| container.role != Role::Ephemeral) {
+        for container in
+            containers::all(self.pod).filter(|container| container.role != Role::Ephemeral)
+        {
             let current = self.latest(container).filter(|instance| self.is_current(instance));
             if current.is_some() {
                 // It could not have started before those ahead of it had passed.
@@ -131,10 +146,13 @@ impl<'a> Progress<'a> {
         }
         let deleted = self.pod.metadata().deletion_timestamp().is_present();
         let final_code = |container| {
-            let ended = self.latest(container).filter(|instance| instance.state == State::Exited)?;
+            let ended =
+                self.latest(container).filter(|instance| instance.state == State::Exited)?;
             (deleted || !self.restarts(container, ended)).then_some(ended.exit_code)
         };
-        if self.observed.kill.is_some() || self.of_role(Role::Init).filter_map(final_code).any(|code| code != 0) {
+        if self.observed.kill.is_some()
+            || self.of_role(Role::Init).filter_map(final_code).any(|code| code != 0)
+        {
             return Some(PodPhase::Failed);
         }
         match self.of_role(Role::App).map(final_code).collect::<Option<Vec<_>>>() {

@@ -2,8 +2,8 @@
 
 use api_kinds::core::failover;
 use api_types::core::{
-    ContainerState, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus, Pod, PodCondition, PodIP,
-    PodPhase, PodStatus, VolumeMount, VolumeMountStatus,
+    ContainerState, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus, Pod,
+    PodCondition, PodIP, PodPhase, PodStatus, VolumeMount, VolumeMountStatus,
 };
 use api_types::{ConditionStatus, ListOf, Time, View, fill, typed};
 
@@ -36,14 +36,17 @@ pub struct Context<'a> {
 pub fn status(pod: &Pod, observed: &Observed, context: Context<'_>) -> PodStatus {
     let progress = Progress::new(pod, observed);
     // Controllers replace a pod whose phase is final: by then nothing of it may run.
-    let outcome = progress.outcome().filter(|phase| observed.released || pod.status().phase() == Some(*phase));
+    let outcome = progress
+        .outcome()
+        .filter(|phase| observed.released || pod.status().phase() == Some(*phase));
     Reporter { progress, context, outcome }.status()
 }
 
 /// The stored status with the node's part replaced. Fields and conditions of other writers stay.
 pub fn merge(stored: &PodStatus, ours: &PodStatus) -> PodStatus {
     let mut merged = stored.present().cloned().unwrap_or_default();
-    if let (Some(merged), Some(ours)) = (merged.json_mut().as_object_mut(), ours.json().as_object()) {
+    if let (Some(merged), Some(ours)) = (merged.json_mut().as_object_mut(), ours.json().as_object())
+    {
         merged.extend(ours.iter().map(|(field, value)| (field.clone(), value.clone())));
     }
     merged.remove(PodStatus::NOMINATED_NODE_NAME);
@@ -54,13 +57,19 @@ pub fn merge(stored: &PodStatus, ours: &PodStatus) -> PodStatus {
 /// The node's conditions, followed by the stored ones of other writers.
 pub fn merge_conditions(stored: &PodStatus, ours: &PodStatus) -> ListOf<PodCondition> {
     let foreign = |condition: &&PodCondition| {
-        !TRANSIENT.contains(&condition.type_()) && ours.conditions().condition(condition.type_()).is_none()
+        !TRANSIENT.contains(&condition.type_())
+            && ours.conditions().condition(condition.type_()).is_none()
     };
     ours.conditions().iter().chain(stored.conditions().iter().filter(foreign)).collect()
 }
 
 /// The containers that have begun to wait for a reason, such as `CrashLoopBackOff`, between two statuses.
-pub fn newly_waiting<'a>(pod: &'a Pod, reason: &str, before: &PodStatus, after: &PodStatus) -> Vec<Container<'a>> {
+pub fn newly_waiting<'a>(
+    pod: &'a Pod,
+    reason: &str,
+    before: &PodStatus,
+    after: &PodStatus,
+) -> Vec<Container<'a>> {
     let waits = |container: &Container<'_>, status| {
         container.status(status).is_some_and(|entry| entry.state().waiting().reason() == reason)
     };
@@ -79,7 +88,9 @@ pub fn newly_ended<'a>(
     };
     containers::all(pod).filter_map(move |container| {
         let (known, end) = (last_end(container, before), last_end(container, after)?);
-        known.is_none_or(|known| known.container_id() != end.container_id()).then_some((container, end))
+        known
+            .is_none_or(|known| known.container_id() != end.container_id())
+            .then_some((container, end))
     })
 }
 
@@ -94,7 +105,10 @@ impl Reporter<'_> {
     fn status(&self) -> PodStatus {
         let (Progress { pod, observed, .. }, Context { previous, host_ip, now_us, .. }) =
             (&self.progress, self.context);
-        let running = self.progress.of_role(Role::App).all(|container| self.progress.latest(container).is_some());
+        let running = self
+            .progress
+            .of_role(Role::App)
+            .all(|container| self.progress.latest(container).is_some());
         let mut status = typed!(PodStatus {
             phase: self.outcome.unwrap_or(if running { PodPhase::Running } else { PodPhase::Pending }),
             conditions: self.conditions(),
@@ -104,7 +118,9 @@ impl Reporter<'_> {
             qos_class: pod.status().qos_class().unwrap_or_else(|| qos_class(pod)),
             observed_generation: pod.metadata().generation(),
         });
-        if let Some(ips) = observed.sandbox().map(|sandbox| &sandbox.ips).filter(|ips| !ips.is_empty()) {
+        if let Some(ips) =
+            observed.sandbox().map(|sandbox| &sandbox.ips).filter(|ips| !ips.is_empty())
+        {
             status.set_pod_ip(&ips[0]);
             status.pod_ips_mut().extend(ips.iter().map(|ip| typed!(PodIP { ip })));
         } else if pod.spec().host_network() == Some(true) && previous.pod_ip().is_empty() {
@@ -118,13 +134,16 @@ impl Reporter<'_> {
         super::resize::report_totals(pod, observed, previous, &mut status);
         for role in [Role::Init, Role::App, Role::Ephemeral] {
             let list = role.status_list();
-            let mut listed: Vec<_> =
-                containers::all(pod).filter(|c| c.role.status_list().name() == list.name()).collect();
+            let mut listed: Vec<_> = containers::all(pod)
+                .filter(|c| c.role.status_list().name() == list.name())
+                .collect();
             if role != Role::Init {
                 listed.sort_by_key(|container| container.name);
             }
             if !listed.is_empty() {
-                status.entry(list).extend(listed.into_iter().map(|container| self.container(container)));
+                status
+                    .entry(list)
+                    .extend(listed.into_iter().map(|container| self.container(container)));
             }
         }
         without_blanks(status)
@@ -139,10 +158,15 @@ impl Reporter<'_> {
         let mut conditions = vec![
             unless("PodReadyToStartContainers", self.without_sandbox()),
             match self.outcome {
-                Some(PodPhase::Succeeded) => self.condition("Initialized", true, "PodCompleted", ""),
+                Some(PodPhase::Succeeded) => {
+                    self.condition("Initialized", true, "PodCompleted", "")
+                }
                 _ => unless("Initialized", self.uninitialized()),
             },
-            unless("Ready", self.unready().or_else(|| self.stopping()).or_else(|| self.closed_gate())),
+            unless(
+                "Ready",
+                self.unready().or_else(|| self.stopping()).or_else(|| self.closed_gate()),
+            ),
             unless("ContainersReady", self.unready()),
             self.condition("PodScheduled", true, "", ""),
         ];
@@ -155,14 +179,20 @@ impl Reporter<'_> {
             }
         }));
         if let Some(kill) = observed.kill.as_ref().filter(|kill| kill.disruption) {
-            conditions.push(self.condition("DisruptionTarget", true, "TerminationByKubelet", &kill.message));
+            conditions.push(self.condition(
+                "DisruptionTarget",
+                true,
+                "TerminationByKubelet",
+                &kill.message,
+            ));
         }
         if let Some((reason, message)) = self.context.resize_pending {
             conditions.push(self.condition("PodResizePending", true, reason, message));
         }
         if let Some(instance) = super::resize::in_progress(pod, observed) {
             let failure = observed.failures.get(&Target::Id(instance.id.clone()));
-            let (reason, message) = failure.map(|failure| ("Error", failure.message.as_str())).unwrap_or_default();
+            let (reason, message) =
+                failure.map(|failure| ("Error", failure.message.as_str())).unwrap_or_default();
             conditions.push(self.condition("PodResizeInProgress", true, reason, message));
         }
         conditions
@@ -171,13 +201,19 @@ impl Reporter<'_> {
     /// The condition of a pod with a rule `RestartAllContainers`. It holds until the containers of the last run have ended.
     fn all_restarting(&self) -> Option<PodCondition> {
         let Progress { pod, observed, .. } = self.progress;
-        let mut rules = containers::all(pod).flat_map(|container| container.spec.restart_policy_rules());
+        let mut rules =
+            containers::all(pod).flat_map(|container| container.spec.restart_policy_rules());
         rules.find(|rule| rule.action() == RESTART_ALL)?;
-        let holds = observed.instances.iter().any(|instance| instance.alive() && self.progress.superseded(instance));
+        let holds = observed
+            .instances
+            .iter()
+            .any(|instance| instance.alive() && self.progress.superseded(instance));
         let (reason, message) = match self.outcome {
             Some(PodPhase::Succeeded) => ("PodCompleted", ""),
             Some(_) => ("PodFailed", ""),
-            None if holds => ("RestartAllContainersStarted", "container exited with restart policy rule"),
+            None if holds => {
+                ("RestartAllContainersStarted", "container exited with restart policy rule")
+            }
             None => ("", ""),
         };
         Some(self.condition("AllContainersRestarting", holds, reason, message))
@@ -185,8 +221,11 @@ impl Reporter<'_> {
 
     fn condition(&self, kind: &str, holds: bool, reason: &str, message: &str) -> PodCondition {
         let condition = typed!(PodCondition { type: kind, status: ConditionStatus::from(holds), reason, message });
-        let mut condition =
-            self.context.previous.conditions().successor(without_blanks(condition), self.context.now_us);
+        let mut condition = self
+            .context
+            .previous
+            .conditions()
+            .successor(without_blanks(condition), self.context.now_us);
         if let Some(generation) = self.progress.pod.metadata().generation() {
             condition.set_observed_generation(generation);
         }
@@ -195,12 +234,21 @@ impl Reporter<'_> {
 
     fn without_sandbox(&self) -> Option<(&'static str, String)> {
         let observed = self.progress.observed;
-        let message = if observed.sandboxes.is_empty() { "no pod sandbox exists" } else { "pod sandbox is not ready" };
-        (observed.sandbox().is_none() || observed.released).then(|| ("PodSandboxNotReady", message.to_owned()))
+        let message = if observed.sandboxes.is_empty() {
+            "no pod sandbox exists"
+        } else {
+            "pod sandbox is not ready"
+        };
+        (observed.sandbox().is_none() || observed.released)
+            .then(|| ("PodSandboxNotReady", message.to_owned()))
     }
 
     fn uninitialized(&self) -> Option<(&'static str, String)> {
-        if self.progress.of_role(Role::App).any(|container| self.progress.latest(container).is_some()) {
+        if self
+            .progress
+            .of_role(Role::App)
+            .any(|container| self.progress.latest(container).is_some())
+        {
             return None;
         }
         let names = names(self.progress.pending_init().into_iter())?;
@@ -209,7 +257,10 @@ impl Reporter<'_> {
 
     fn unready(&self) -> Option<(&'static str, String)> {
         if let Some(phase) = self.outcome {
-            return Some((if phase == PodPhase::Succeeded { "PodCompleted" } else { "PodFailed" }, String::new()));
+            return Some((
+                if phase == PodPhase::Succeeded { "PodCompleted" } else { "PodFailed" },
+                String::new(),
+            ));
         }
         let serving = self.progress.of_role(Role::Sidecar).chain(self.progress.of_role(Role::App));
         let names = names(serving.filter(|container| !self.is_ready(*container)))?;
@@ -225,16 +276,29 @@ impl Reporter<'_> {
 
     fn closed_gate(&self) -> Option<(&'static str, String)> {
         let pod = self.progress.pod;
-        let problem = |gate: &str| match pod.status().conditions().condition(gate).map(PodCondition::status) {
-            None => Some(format!("corresponding condition of pod readiness gate {gate:?} does not exist.")),
+        let problem = |gate: &str| match pod
+            .status()
+            .conditions()
+            .condition(gate)
+            .map(PodCondition::status)
+        {
+            None => Some(format!(
+                "corresponding condition of pod readiness gate {gate:?} does not exist."
+            )),
             Some(Some(ConditionStatus::True)) => None,
             Some(status) => {
                 let status = status.map_or("", ConditionStatus::as_str);
-                Some(format!("the status of pod readiness gate {gate:?} is not \"True\", but {status}"))
+                Some(format!(
+                    "the status of pod readiness gate {gate:?} is not \"True\", but {status}"
+                ))
             }
         };
-        let problems: Vec<_> =
-            pod.spec().readiness_gates().iter().filter_map(|gate| problem(gate.condition_type())).collect();
+        let problems: Vec<_> = pod
+            .spec()
+            .readiness_gates()
+            .iter()
+            .filter_map(|gate| problem(gate.condition_type()))
+            .collect();
         (!problems.is_empty()).then(|| ("ReadinessGatesNotReady", problems.join(", ")))
     }
 
@@ -250,9 +314,10 @@ impl Reporter<'_> {
         let mut history = self.progress.observed.history(container.name);
         let (latest, before) = (history.next(), history.next());
         let (state, last) = match (latest, self.waiting(container, latest)) {
-            (Some(instance), _) if instance.alive() => {
-                (typed!(ContainerState { running: { started_at: Time::at(instance.started_us) } }), before)
-            }
+            (Some(instance), _) if instance.alive() => (
+                typed!(ContainerState { running: { started_at: Time::at(instance.started_us) } }),
+                before,
+            ),
             (_, Some((reason, message))) => (waiting_state(reason, &message), latest),
             (Some(instance), None) => (self.terminated(instance), before),
             (None, None) => (self.never_started(), None),
@@ -277,16 +342,27 @@ impl Reporter<'_> {
     }
 
     /// Why a container that should start does not.
-    fn waiting(&self, container: Container<'_>, latest: Option<&Instance>) -> Option<(&'static str, String)> {
+    fn waiting(
+        &self,
+        container: Container<'_>,
+        latest: Option<&Instance>,
+    ) -> Option<(&'static str, String)> {
         let (Progress { pod, observed, .. }, now_us) = (&self.progress, self.context.now_us);
-        if self.progress.outcome().is_some() || latest.is_some_and(|ended| !self.progress.restarts(container, ended)) {
+        if self.progress.outcome().is_some()
+            || latest.is_some_and(|ended| !self.progress.restarts(container, ended))
+        {
             return None;
         }
-        if let Some(failure) = observed.failures.get(&Target::Container(container.name.to_owned())) {
+        if let Some(failure) = observed.failures.get(&Target::Container(container.name.to_owned()))
+        {
             if failure.reason == "ErrImagePull" && now_us >= failure.at_us + PULL_ERROR_SHOWN_US {
                 return Some((
                     "ImagePullBackOff",
-                    format!("Back-off pulling image {:?}: {}", container.spec.image(), failure.message),
+                    format!(
+                        "Back-off pulling image {:?}: {}",
+                        container.spec.image(),
+                        failure.message
+                    ),
                 ));
             }
             return Some((failure.reason, failure.message.clone()));
@@ -296,7 +372,8 @@ impl Reporter<'_> {
             return Some(("RestartingAllContainers", message.to_owned()));
         }
         let backoff_s = self.progress.backoff_us(container, latest?) / 1_000_000;
-        let [name, namespace, uid] = [pod.metadata().name(), pod.metadata().namespace(), pod.metadata().uid()];
+        let [name, namespace, uid] =
+            [pod.metadata().name(), pod.metadata().namespace(), pod.metadata().uid()];
         let minutes = if backoff_s < 60 { String::new() } else { format!("{}m", backoff_s / 60) };
         let message = format!(
             "back-off {minutes}{}s restarting failed container={} pod={name}_{namespace}({uid})",
@@ -316,7 +393,12 @@ impl Reporter<'_> {
         } else {
             "ContainerCreating"
         };
-        let message = self.progress.observed.failures.get(&Target::Pod).map(|failure| failure.message.as_str());
+        let message = self
+            .progress
+            .observed
+            .failures
+            .get(&Target::Pod)
+            .map(|failure| failure.message.as_str());
         waiting_state(reason, message.unwrap_or_default())
     }
 
@@ -339,13 +421,17 @@ impl Reporter<'_> {
 }
 
 fn waiting_state(reason: &str, message: &str) -> ContainerState {
-    typed!(ContainerState { waiting: without_blanks(typed!(ContainerStateWaiting { reason, message })) })
+    typed!(ContainerState {
+        waiting: without_blanks(typed!(ContainerStateWaiting { reason, message }))
+    })
 }
 
 fn mount_status(mount: &VolumeMount) -> VolumeMountStatus {
-    let mut status = typed!(VolumeMountStatus { name: mount.name(), mount_path: mount.mount_path() });
+    let mut status =
+        typed!(VolumeMountStatus { name: mount.name(), mount_path: mount.mount_path() });
     if mount.read_only() == Some(true) {
-        let recursive_read_only = if mount.recursive_read_only() == "Enabled" { "Enabled" } else { "Disabled" };
+        let recursive_read_only =
+            if mount.recursive_read_only() == "Enabled" { "Enabled" } else { "Disabled" };
         fill!(status, read_only: true, recursive_read_only);
     }
     status

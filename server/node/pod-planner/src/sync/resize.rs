@@ -12,12 +12,15 @@ use crate::spec::limits::Limits;
 /// Whether two versions of a pod differ in their resources.
 pub fn is_requested(granted: &Pod, desired: &Pod) -> bool {
     granted.spec().resources() != desired.spec().resources()
-        || containers::all(granted).zip(containers::all(desired)).any(|(a, b)| a.spec.resources() != b.spec.resources())
+        || containers::all(granted)
+            .zip(containers::all(desired))
+            .any(|(a, b)| a.spec.resources() != b.spec.resources())
 }
 
 /// The desired pod with the granted resources.
 pub fn undone(desired: &Pod, granted: &Pod) -> Pod {
-    let mut pod = with_resources(desired, |name| Some(containers::named(granted, name)?.spec.resources()));
+    let mut pod =
+        with_resources(desired, |name| Some(containers::named(granted, name)?.spec.resources()));
     if desired.spec().resources() != granted.spec().resources() {
         pod.spec_mut().set_resources(granted.spec().resources());
     }
@@ -26,7 +29,8 @@ pub fn undone(desired: &Pod, granted: &Pod) -> Pod {
 
 /// A pod with the resources that a status shows in force.
 pub fn in_force(pod: &Pod, status: &PodStatus) -> Pod {
-    let mut in_force = with_resources(pod, |name| Some(containers::named(pod, name)?.status(status)?.resources()));
+    let mut in_force =
+        with_resources(pod, |name| Some(containers::named(pod, name)?.status(status)?.resources()));
     let (own, reported) = (pod.spec().resources(), status.resources());
     for list in [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS] {
         if own.has(list) && reported.is_present() {
@@ -56,37 +60,56 @@ pub fn inherited_limits(pod: &Pod, container: &ContainerSpec) -> ResourceList {
 }
 
 /// Whether an instance has another request or limit of a resource than its container was granted.
-pub(super) fn differs_in(resource: &str, granted: &Pod, container: &ContainerSpec, instance: &Instance) -> bool {
+pub(super) fn differs_in(
+    resource: &str,
+    granted: &Pod,
+    container: &ContainerSpec,
+    instance: &Instance,
+) -> bool {
     let (wanted, inherited) = (container.resources(), instance.inherited_limits.as_ref());
     wanted.requests().at(resource) != instance.resources().requests().at(resource)
         || wanted.limits().at(resource) != instance.resources().limits().at(resource)
-        || inherited.is_some_and(|had| had.at(resource) != inherited_limits(granted, container).at(resource))
+        || inherited.is_some_and(|had| {
+            had.at(resource) != inherited_limits(granted, container).at(resource)
+        })
 }
 
 /// Whether an instance has other resources than its container was granted.
 pub(super) fn differs(granted: &Pod, container: &ContainerSpec, instance: &Instance) -> bool {
     container.resources() != instance.resources()
-        || instance.inherited_limits.as_ref().is_some_and(|had| *had != inherited_limits(granted, container))
+        || instance
+            .inherited_limits
+            .as_ref()
+            .is_some_and(|had| *had != inherited_limits(granted, container))
 }
 
 /// A running instance that does not have its granted resources yet.
 pub fn in_progress<'a>(granted: &Pod, observed: &'a Observed) -> Option<&'a Instance> {
     let is_behind = |instance: &Instance| {
-        containers::named(granted, &instance.name).is_some_and(|container| differs(granted, container.spec, instance))
+        containers::named(granted, &instance.name)
+            .is_some_and(|container| differs(granted, container.spec, instance))
     };
     observed.instances.iter().find(|instance| instance.alive() && is_behind(instance))
 }
 
 /// Adds the resources of the pod as a whole to its status: those that are granted, and those of its cgroup.
-pub(super) fn report_totals(granted: &Pod, observed: &Observed, previous: &PodStatus, status: &mut PodStatus) {
-    let (requests, cgroup) = (requests::pod_requests(granted, Options::default()).to_list(), Limits::of_pod(granted));
+pub(super) fn report_totals(
+    granted: &Pod,
+    observed: &Observed,
+    previous: &PodStatus,
+    status: &mut PodStatus,
+) {
+    let (requests, cgroup) =
+        (requests::pod_requests(granted, Options::default()).to_list(), Limits::of_pod(granted));
     let mut limits = requests::pod_limits(granted, Options::default()).to_list();
     limits.retain(|name, _| match name {
         "cpu" => cgroup.cpu_quota_us.is_some(),
         "memory" => cgroup.memory_bytes.is_some(),
         _ => true,
     });
-    for (list, amounts) in [(ResourceRequirements::REQUESTS, &requests), (ResourceRequirements::LIMITS, &limits)] {
+    for (list, amounts) in
+        [(ResourceRequirements::REQUESTS, &requests), (ResourceRequirements::LIMITS, &limits)]
+    {
         if !amounts.is_empty() {
             status.resources_mut().set(list, amounts);
         }
@@ -102,7 +125,10 @@ pub(super) fn report_totals(granted: &Pod, observed: &Observed, previous: &PodSt
 /// The message of an event about a resize that is `started`, `Deferred` …: the resources that it is about, in JSON.
 pub fn event_message(state: &str, pod: &Pod, error: &str) -> String {
     let mut summary = json!({});
-    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS].into_iter().filter(|list| pod.spec().has(*list)) {
+    for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS]
+        .into_iter()
+        .filter(|list| pod.spec().has(*list))
+    {
         let containers = pod.spec().get(list).iter();
         summary[list.name()] = containers
             .map(|one| json!({"name": one.name(), "resources": one.resources().present().cloned().unwrap_or_default().into_json()}))
@@ -118,7 +144,9 @@ pub fn event_message(state: &str, pod: &Pod, error: &str) -> String {
 fn with_resources<'a>(pod: &Pod, source: impl Fn(&str) -> Option<&'a ResourceRequirements>) -> Pod {
     let mut pod = pod.clone();
     for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
-        for container in pod.get_mut(Pod::SPEC).and_then(|spec| spec.get_mut(list)).into_iter().flatten() {
+        for container in
+            pod.get_mut(Pod::SPEC).and_then(|spec| spec.get_mut(list)).into_iter().flatten()
+        {
             if let Some(resources) = source(container.name()).and_then(View::present) {
                 container.set_resources(resources);
             }

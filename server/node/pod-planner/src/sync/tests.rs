@@ -17,13 +17,19 @@ struct World {
 
 impl World {
     fn new(spec: Value) -> Self {
-        Self { pod: json!({"metadata": {"name": "p"}, "spec": spec}), observed: Observed::default(), now_us: SECOND_US }
+        Self {
+            pod: json!({"metadata": {"name": "p"}, "spec": spec}),
+            observed: Observed::default(),
+            now_us: SECOND_US,
+        }
     }
 
     /// Carries out actions until there are none, and names them.
     fn settle(&mut self) -> String {
         let mut done = Vec::new();
-        while let Some(action) = step(Pod::of(&self.pod), &self.observed, self.now_us).actions.into_iter().next() {
+        while let Some(action) =
+            step(Pod::of(&self.pod), &self.observed, self.now_us).actions.into_iter().next()
+        {
             self.now_us += 1;
             done.push(self.apply(action));
             assert!(done.len() < 20, "{done:?}");
@@ -39,7 +45,9 @@ impl World {
             }
             Action::RunSandbox { attempt } => {
                 let id = format!("sandbox{attempt}");
-                self.observed.sandboxes.insert(0, Sandbox { id: id.clone(), attempt, ready: true, ips: Vec::new() });
+                self.observed
+                    .sandboxes
+                    .insert(0, Sandbox { id: id.clone(), attempt, ready: true, ips: Vec::new() });
                 id
             }
             Action::Start { name, attempt, backoff_us } => {
@@ -96,8 +104,12 @@ impl World {
     }
 
     fn exit(&mut self, id: &str, exit_code: i32) -> &mut Self {
-        *self.instance(id) =
-            Instance { state: State::Exited, exit_code, finished_us: self.now_us, ..self.instance(id).clone() };
+        *self.instance(id) = Instance {
+            state: State::Exited,
+            exit_code,
+            finished_us: self.now_us,
+            ..self.instance(id).clone()
+        };
         self
     }
 
@@ -115,8 +127,7 @@ impl World {
 
 #[test]
 fn sidecars_start_in_order_and_stop_last_in_reverse() {
-    let init =
-        json!([{"name": "s", "restartPolicy": "Always"}, {"name": "i"}, {"name": "t", "restartPolicy": "Always"}]);
+    let init = json!([{"name": "s", "restartPolicy": "Always"}, {"name": "i"}, {"name": "t", "restartPolicy": "Always"}]);
     let mut world = World::new(json!({
         "restartPolicy": "Never", "terminationGracePeriodSeconds": 30, "initContainers": init, "containers": [{"name": "a"}],
     }));
@@ -186,8 +197,9 @@ fn policy_and_rules_decide_what_follows_an_exit() {
         ("Never", rule("Restart"), 42, "+a1", "Running"),
         ("Never", rule("RestartAllContainers"), 42, "+i1", "Running"),
     ] {
-        let mut world =
-            World::new(json!({"restartPolicy": policy, "initContainers": [{"name": "i"}], "containers": [container]}));
+        let mut world = World::new(
+            json!({"restartPolicy": policy, "initContainers": [{"name": "i"}], "containers": [container]}),
+        );
         world.settle();
         world.exit("i0", 0).settle();
         assert_eq!(world.exit("a0", code).settle(), expected, "{}", world.pod);
@@ -201,7 +213,10 @@ fn crashes_back_off_until_a_run_is_long() {
     world.settle();
     assert_eq!(world.exit("a0", 1).settle(), "+a1");
     assert_eq!(world.exit("a1", 1).settle(), "");
-    assert_eq!(world.status()["containerStatuses"][0]["state"]["waiting"]["reason"], "CrashLoopBackOff");
+    assert_eq!(
+        world.status()["containerStatuses"][0]["state"]["waiting"]["reason"],
+        "CrashLoopBackOff"
+    );
     assert_eq!(
         step(Pod::of(&world.pod), &world.observed, world.now_us).again_at_us,
         Some(world.now_us + 10 * SECOND_US)
@@ -214,7 +229,8 @@ fn crashes_back_off_until_a_run_is_long() {
 
 #[test]
 fn a_dead_sandbox_is_replaced_and_initialized_again() {
-    let mut world = World::new(json!({"initContainers": [{"name": "i"}], "containers": [{"name": "a"}]}));
+    let mut world =
+        World::new(json!({"initContainers": [{"name": "i"}], "containers": [{"name": "a"}]}));
     world.settle();
     world.exit("i0", 0).settle();
     world.observed.sandboxes[0].ready = false;
@@ -230,7 +246,10 @@ fn a_lost_container_that_runs_once_does_not_run_again() {
     world.observed = Observed::default();
     world.observed.recall(Pod::of(&world.pod), PodStatus::of(&status));
     assert_eq!(world.settle(), "release");
-    assert_eq!(world.status()["containerStatuses"][0]["state"]["terminated"]["reason"], "ContainerStatusUnknown");
+    assert_eq!(
+        world.status()["containerStatuses"][0]["state"]["terminated"]["reason"],
+        "ContainerStatusUnknown"
+    );
 }
 
 #[test]
@@ -250,20 +269,25 @@ fn changes_of_the_spec_resize_or_restart() {
 
 #[test]
 fn a_pods_limit_resizes_the_containers_without_their_own() {
-    let containers = json!([{"name": "a"}, {"name": "b", "resources": {"limits": {"memory": "1Mi"}}}]);
+    let containers =
+        json!([{"name": "a"}, {"name": "b", "resources": {"limits": {"memory": "1Mi"}}}]);
     let limit = |memory: &str| json!({"limits": {"memory": memory}});
     let mut world = World::new(json!({"resources": limit("1Gi"), "containers": containers}));
     world.settle();
     let before = world.status();
     world.pod["spec"]["resources"] = limit("2Gi");
-    assert_eq!(resize::in_force(Pod::of(&world.pod), PodStatus::of(&before)).spec().resources().json(), &limit("1Gi"));
+    assert_eq!(
+        resize::in_force(Pod::of(&world.pod), PodStatus::of(&before)).spec().resources().json(),
+        &limit("1Gi")
+    );
     assert_eq!(world.settle(), "resize:a0");
     assert_eq!(world.status()["resources"], limit("2Gi"));
 }
 
 #[test]
 fn the_overhead_is_no_part_of_a_pods_own_resources_in_force() {
-    let resources = |memory: &str| json!({"requests": {"memory": memory}, "limits": {"memory": memory}});
+    let resources =
+        |memory: &str| json!({"requests": {"memory": memory}, "limits": {"memory": memory}});
     let spec = json!({"resources": resources("1Gi"), "overhead": {"memory": "64Mi"}, "containers": [{"name": "a"}]});
     let mut world = World::new(spec);
     world.settle();
@@ -279,10 +303,13 @@ fn the_overhead_is_no_part_of_a_pods_own_resources_in_force() {
 #[test]
 fn a_new_image_restarts_what_runs_whatever_the_policy_but_not_what_has_finished() {
     for policy in ["Never", "OnFailure"] {
-        let mut world = World::new(json!({"restartPolicy": policy, "containers": [{"name": "a"}, {"name": "b"}]}));
+        let mut world = World::new(
+            json!({"restartPolicy": policy, "containers": [{"name": "a"}, {"name": "b"}]}),
+        );
         world.settle();
         world.exit("b0", 0);
-        world.pod["spec"]["containers"] = json!([{"name": "a", "image": "new"}, {"name": "b", "image": "new"}]);
+        world.pod["spec"]["containers"] =
+            json!([{"name": "a", "image": "new"}, {"name": "b", "image": "new"}]);
         assert_eq!(world.settle(), "-a0 +a1", "{policy}");
         assert_eq!(world.exit("a1", 0).settle(), "release", "{policy}");
         assert_eq!(world.status()["phase"], "Succeeded", "{policy}");
@@ -291,9 +318,9 @@ fn a_new_image_restarts_what_runs_whatever_the_policy_but_not_what_has_finished(
 
 #[test]
 fn a_new_image_spares_init_containers_and_starting_sidecars() {
-    let init =
-        |image: &str| json!([{"name": "s", "restartPolicy": "Always", "image": image}, {"name": "i", "image": image}]);
-    let mut world = World::new(json!({"initContainers": init("old"), "containers": [{"name": "a"}]}));
+    let init = |image: &str| json!([{"name": "s", "restartPolicy": "Always", "image": image}, {"name": "i", "image": image}]);
+    let mut world =
+        World::new(json!({"initContainers": init("old"), "containers": [{"name": "a"}]}));
     assert_eq!(world.settle(), "mount sandbox0 +s0 +i0");
     world.instance("s0").health.started = false;
     world.pod["spec"]["initContainers"] = init("new");
@@ -314,7 +341,9 @@ fn a_new_image_outweighs_a_failed_probe() {
 
 #[test]
 fn other_resources_end_a_back_off() {
-    let mut world = World::new(json!({"containers": [{"name": "a", "resources": {"limits": {"memory": "1Mi"}}}]}));
+    let mut world = World::new(
+        json!({"containers": [{"name": "a", "resources": {"limits": {"memory": "1Mi"}}}]}),
+    );
     world.settle();
     world.exit("a0", 137).settle();
     assert_eq!(world.exit("a1", 137).settle(), "");
@@ -326,8 +355,11 @@ fn other_resources_end_a_back_off() {
 fn restarting_all_containers_has_no_grace_and_no_back_off() {
     let rules = json!([{"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [42]}}]);
     let containers = json!([{"name": "a", "restartPolicy": "Never", "restartPolicyRules": rules}, {"name": "b"}]);
-    let mut world = World::new(json!({"terminationGracePeriodSeconds": 30, "containers": containers}));
-    let restarting = |world: &World| PodStatus::of(&world.status()).conditions().status_of("AllContainersRestarting");
+    let mut world =
+        World::new(json!({"terminationGracePeriodSeconds": 30, "containers": containers}));
+    let restarting = |world: &World| {
+        PodStatus::of(&world.status()).conditions().status_of("AllContainersRestarting")
+    };
     world.settle();
     assert_eq!(restarting(&world), Some(false.into()));
     assert_eq!(restarting(world.exit("a0", 42)), Some(true.into()));
@@ -335,7 +367,10 @@ fn restarting_all_containers_has_no_grace_and_no_back_off() {
     assert!(matches!(actions[..], [Action::Stop { grace_s: 0, .. }]), "{actions:?}");
     assert_eq!(world.settle(), "-b0 +a1 +b1");
     assert_eq!(world.exit("a1", 42).settle(), "-b1");
-    assert_eq!(world.status()["containerStatuses"][1]["state"]["waiting"]["reason"], "RestartingAllContainers");
+    assert_eq!(
+        world.status()["containerStatuses"][1]["state"]["waiting"]["reason"],
+        "RestartingAllContainers"
+    );
     world.now_us += SECOND_US;
     assert_eq!(world.settle(), "+a2 +b2 remove:b0 remove:a0");
     assert_eq!(restarting(&world), Some(false.into()));
@@ -384,7 +419,11 @@ fn each_end_of_a_container_is_new_once() {
     world.settle();
     statuses.extend([world.status(), world.exit("a1", 2).status(), world.status()]);
     let codes = statuses.windows(2).map(|pair| {
-        let mut ended = report::newly_ended(Pod::of(&world.pod), PodStatus::of(&pair[0]), PodStatus::of(&pair[1]));
+        let mut ended = report::newly_ended(
+            Pod::of(&world.pod),
+            PodStatus::of(&pair[0]),
+            PodStatus::of(&pair[1]),
+        );
         ended.next().and_then(|(_, end)| end.exit_code())
     });
     assert_eq!(codes.collect::<Vec<_>>(), [Some(1), None, Some(2), None]);
@@ -408,12 +447,14 @@ fn the_status_has_the_user_and_the_back_off_in_minutes() {
 
 #[test]
 fn a_failed_probe_restarts_despite_a_clean_exit() {
-    let (probe, mut streak) = (json!({"failureThreshold": 2, "successThreshold": 1}), probe::Streak::default());
+    let (probe, mut streak) =
+        (json!({"failureThreshold": 2, "successThreshold": 1}), probe::Streak::default());
     assert_eq!(
         [false, true, false, false].map(|result| streak.record(Probe::of(&probe), result)),
         [None, Some(true), None, Some(false)]
     );
-    let mut world = World::new(json!({"restartPolicy": "OnFailure", "containers": [{"name": "a"}]}));
+    let mut world =
+        World::new(json!({"restartPolicy": "OnFailure", "containers": [{"name": "a"}]}));
     world.settle();
     world.instance("a0").health.failed = Some(probe::Kind::Liveness);
     assert_eq!(world.settle(), "-a0 +a1");
@@ -435,11 +476,21 @@ fn no_order_of_crashes_runs_a_container_twice_or_too_early() {
         );
         for _ in 0..40 {
             world.settle();
-            let alive: Vec<_> = world.observed.instances.iter().filter(|instance| instance.alive()).cloned().collect();
+            let alive: Vec<_> = world
+                .observed
+                .instances
+                .iter()
+                .filter(|instance| instance.alive())
+                .cloned()
+                .collect();
             let count = |name: &str| alive.iter().filter(|instance| instance.name == name).count();
-            assert!(count("s") <= 1 && count("i") + count("a") <= 1 && count("i") + count("b") <= 1, "seed {seed}");
             assert!(
-                policy != "Never" || world.observed.history("a").all(|instance| instance.attempt == 0),
+                count("s") <= 1 && count("i") + count("a") <= 1 && count("i") + count("b") <= 1,
+                "seed {seed}"
+            );
+            assert!(
+                policy != "Never"
+                    || world.observed.history("a").all(|instance| instance.attempt == 0),
                 "seed {seed}"
             );
             match (below(8), alive.get(below(3))) {
@@ -452,17 +503,23 @@ fn no_order_of_crashes_runs_a_container_twice_or_too_early() {
         }
         world.pod["metadata"]["deletionTimestamp"] = "1970-01-01T00:00:00Z".into();
         world.settle();
-        assert!(world.observed.released && !world.observed.instances.iter().any(Instance::alive), "seed {seed}");
+        assert!(
+            world.observed.released && !world.observed.instances.iter().any(Instance::alive),
+            "seed {seed}"
+        );
     }
 }
 
 #[test]
 fn pod_starts_only_after_the_api_shows_the_fencing() {
-    for (fencing, stale) in [(Fencing::Promised, "False"), (Fencing::Refused("No watchdog"), "True")] {
+    for (fencing, stale) in
+        [(Fencing::Promised, "False"), (Fencing::Refused("No watchdog"), "True")]
+    {
         let mut world = World::new(json!({"containers": [{"name": "a"}]}));
         world.observed.fencing = Some(fencing);
         assert_eq!(world.settle(), "");
-        world.pod["status"] = json!({"conditions": [{"type": "trireme.io/SelfFencing", "status": stale}]});
+        world.pod["status"] =
+            json!({"conditions": [{"type": "trireme.io/SelfFencing", "status": stale}]});
         assert_eq!(world.settle(), "");
         world.pod["status"] = world.status();
         assert_eq!(world.settle(), "mount sandbox0 +a0");

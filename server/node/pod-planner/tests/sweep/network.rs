@@ -9,14 +9,14 @@ use server_rule_planner::{Attachment, Dataplane, LocalNode, Name, Resource, dns,
 use crate::extremes::sweep;
 
 fn objects() -> [(Resource, Value); 4] {
-    let metadata = json!({"namespace": "n", "name": "s", "labels": {"kubernetes.io/service-name": "s"}});
+    let metadata =
+        json!({"namespace": "n", "name": "s", "labels": {"kubernetes.io/service-name": "s"}});
     let ports = json!([{"name": "p", "port": 80, "nodePort": 30_000, "protocol": "UDP"}, {"name": "q", "port": 81}]);
     let service = json!({
         "metadata": metadata, "status": {"loadBalancer": {"ingress": [{"ip": "10.3.0.1"}]}},
         "spec": {"clusterIPs": ["10.2.0.1"], "ports": ports, "healthCheckNodePort": 30_001},
     });
-    let slice =
-        json!({"metadata": metadata, "ports": ports, "endpoints": [{"addresses": ["10.1.0.2"], "nodeName": "node"}]});
+    let slice = json!({"metadata": metadata, "ports": ports, "endpoints": [{"addresses": ["10.1.0.2"], "nodeName": "node"}]});
     let peers = json!([{"podSelector": {}}, {"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.1.0.0/16"]}}]);
     let spec = json!({
         "policyTypes": ["Ingress", "Egress"], "ingress": [{"from": peers, "ports": ports}], "egress": [{"to": peers, "ports": ports}],
@@ -32,7 +32,9 @@ fn objects() -> [(Resource, Value); 4] {
 #[test]
 fn no_field_of_a_service_slice_or_policy_panics() {
     let (objects, address) = (objects(), "10.1.0.2".parse().unwrap());
-    for (kind, (resource, base)) in [&SERVICE, &ENDPOINT_SLICE, &NETWORK_POLICY].into_iter().zip(&objects) {
+    for (kind, (resource, base)) in
+        [&SERVICE, &ENDPOINT_SLICE, &NETWORK_POLICY].into_iter().zip(&objects)
+    {
         sweep(kind, base, |object| {
             let mut dataplane = Dataplane::new(LocalNode {
                 name: "node".into(),
@@ -56,7 +58,10 @@ fn no_field_of_a_service_slice_or_policy_panics() {
                 dns::lookup(cluster, "_p._udp.s.n.svc"),
                 dns::reverse(cluster, address),
             ));
-            drop((load_balancer::health_checks(cluster), load_balancer::candidacies(cluster, "node")));
+            drop((
+                load_balancer::health_checks(cluster),
+                load_balancer::candidacies(cluster, "node"),
+            ));
             dataplane.delete(*resource, Name::of(object));
             dataplane.increment();
         });

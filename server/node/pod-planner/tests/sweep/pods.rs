@@ -13,16 +13,20 @@ use server_pod_planner::spec::limits::{self, CgroupVersion, Limits};
 use server_pod_planner::spec::projection::{Projection, Sources};
 use server_pod_planner::spec::{containers, env};
 use server_pod_planner::sync::probe::{Kind, Streak};
-use server_pod_planner::sync::{self, Action, Health, Instance, Observed, Sandbox, State, report, resize};
+use server_pod_planner::sync::{
+    self, Action, Health, Instance, Observed, Sandbox, State, report, resize,
+};
 
 use crate::extremes::sweep;
 
 const NOW_US: i64 = 1_800_000_000_000_000;
 
 fn pod() -> Value {
-    let resources = json!({"requests": {"cpu": "1", "memory": "1Mi"}, "limits": {"cpu": "2", "memory": "2Mi"}});
+    let resources =
+        json!({"requests": {"cpu": "1", "memory": "1Mi"}, "limits": {"cpu": "2", "memory": "2Mi"}});
     let limit = json!({"name": "A", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}});
-    let container = |name: &str| json!({"name": name, "image": "i", "resources": resources, "env": [limit]});
+    let container =
+        |name: &str| json!({"name": name, "image": "i", "resources": resources, "env": [limit]});
     let ended = json!({"terminated": {"exitCode": 1, "startedAt": "2027-01-01T00:00:00Z"}});
     json!({
         "metadata": {"namespace": "n", "name": "p", "uid": "u"},
@@ -36,8 +40,11 @@ fn pod() -> Value {
 
 /// What the spec means on a node, and whether the node takes and keeps the pod.
 fn interpret(pod: &Pod) {
-    let node = Node::from_json(json!({"status": {"allocatable": {"cpu": "4", "memory": "8Ei", "pods": "9"}}}));
-    let downward = Downward { pod, pod_ips: &[], host_ip: "", allocatable: node.status().allocatable() };
+    let node = Node::from_json(
+        json!({"status": {"allocatable": {"cpu": "4", "memory": "8Ei", "pods": "9"}}}),
+    );
+    let downward =
+        Downward { pod, pod_ips: &[], host_ip: "", allocatable: node.status().allocatable() };
     let mut allocations = Allocations::default();
     allocations.insert(pod);
     let mut twin = pod.clone();
@@ -46,11 +53,16 @@ fn interpret(pod: &Pod) {
     Limits::new(&allocations.burstable(), &limits::pod_limits(pod)).files(CgroupVersion::V1);
     Limits::of_pod(&resize::in_force(pod, pod.status())).files(CgroupVersion::V2);
     eviction::victim(Signal::Memory, &[(pod.clone(), 1)]);
-    StorageUsage { volumes: [("v".to_owned(), 1)].into(), containers: [("a".to_owned(), 1)].into() }.violation(pod);
+    StorageUsage {
+        volumes: [("v".to_owned(), 1)].into(),
+        containers: [("a".to_owned(), 1)].into(),
+    }
+    .violation(pod);
     let dns = ClusterDns { servers: vec!["10.0.0.1".to_owned()], domain: "d".to_owned() };
     drop((dns.resolver(pod, Resolver::default()), dns.hostname(pod), dns.hosts(pod, &[], "")));
     for container in containers::all(pod) {
-        let env = env::build(container.spec, &downward, &Sources::new(), &[], |_| None).unwrap_or_default();
+        let env = env::build(container.spec, &downward, &Sources::new(), &[], |_| None)
+            .unwrap_or_default();
         drop(env::expand(container.spec.args(), &env));
         container.spec.volume_mounts().iter().for_each(|mount| drop(env::sub_path(mount, &env)));
         limits::oom_score_adj(pod, container.spec, 1 << 30);
@@ -66,7 +78,8 @@ fn interpret(pod: &Pod) {
 
 /// Starts the containers, lets their liveness probes fail, and deletes the pod.
 fn run(pod: &Pod) {
-    let (mut pod, sandbox) = (pod.clone(), Sandbox { id: "s".to_owned(), ready: true, ..Sandbox::default() });
+    let (mut pod, sandbox) =
+        (pod.clone(), Sandbox { id: "s".to_owned(), ready: true, ..Sandbox::default() });
     let mut observed = Observed { mounted: true, sandboxes: vec![sandbox], ..Observed::default() };
     observed.recall(&pod, pod.status());
     sync::active_deadline_us(&pod, pod.status().start_time().us().unwrap_or(0));
@@ -83,7 +96,11 @@ fn run(pod: &Pod) {
                         sandbox_id: "s".to_owned(),
                         state: if name == "i" { State::Exited } else { State::Running },
                         image: container.spec.image().to_owned(),
-                        health: Health { started: true, ready: false, failed: Some(Kind::Liveness) },
+                        health: Health {
+                            started: true,
+                            ready: false,
+                            failed: Some(Kind::Liveness),
+                        },
                         name,
                         attempt,
                         backoff_us,
@@ -92,13 +109,20 @@ fn run(pod: &Pod) {
                     observed.instances.insert(0, instance);
                 }
                 // The kubelet adds it to the time.
-                Action::Stop { grace_s, .. } => assert!((0..=i64::from(i32::MAX)).contains(&grace_s)),
+                Action::Stop { grace_s, .. } => {
+                    assert!((0..=i64::from(i32::MAX)).contains(&grace_s))
+                }
                 _ => {}
             }
         }
     }
-    let context =
-        report::Context { previous: pod.status(), host_ip: "", runtime: "r", resize_pending: None, now_us: NOW_US };
+    let context = report::Context {
+        previous: pod.status(),
+        host_ip: "",
+        runtime: "r",
+        resize_pending: None,
+        now_us: NOW_US,
+    };
     report::merge(pod.status(), &report::status(&pod, &observed, context));
 }
 

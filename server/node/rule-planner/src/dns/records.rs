@@ -35,27 +35,43 @@ pub fn lookup(cluster: &Cluster, name: &str) -> Option<BTreeSet<Record>> {
         ["" | "svc" | "pod"] | [_, "pod"] => Some(BTreeSet::new()),
         ["dns-version"] => Some([Record::Text(SCHEMA_VERSION)].into()),
         [dashed, _, "pod"] => {
-            let address = [".", ":"].iter().find_map(|separator| dashed.replace('-', separator).parse().ok())?;
+            let address = [".", ":"]
+                .iter()
+                .find_map(|separator| dashed.replace('-', separator).parse().ok())?;
             Some([Record::Address(address)].into())
         }
-        [namespace, "svc"] => in_namespace(&cluster.services, namespace).next().map(|_| BTreeSet::new()),
+        [namespace, "svc"] => {
+            in_namespace(&cluster.services, namespace).next().map(|_| BTreeSet::new())
+        }
         [ref below @ .., service, namespace, "svc"] => {
             let name = Name::new(namespace, service);
-            Some(of_service(cluster, &name, cluster.services.get(&name)?, below)).filter(|records| !records.is_empty())
+            Some(of_service(cluster, &name, cluster.services.get(&name)?, below))
+                .filter(|records| !records.is_empty())
         }
         _ => None,
     }
 }
 
-fn of_service(cluster: &Cluster, name: &Name, service: &Service, below: &[&str]) -> BTreeSet<Record> {
+fn of_service(
+    cluster: &Cluster,
+    name: &Name,
+    service: &Service,
+    below: &[&str],
+) -> BTreeSet<Record> {
     let ready = cluster.endpoints(name).filter(|endpoint| endpoint.is_ready);
     let address = |endpoint: &Endpoint| Record::Address(endpoint.address);
     let all_ports = || locations(cluster, name, service, |_| true);
     match (below, &service.external_name) {
         ([], Some(target)) => [Record::Alias(target.trim_end_matches('.').to_owned())].into(),
-        ([], None) if service.cluster_ips.is_empty() => ready.map(address).chain(all_ports()).collect(),
-        ([], None) => service.cluster_ips.iter().copied().map(Record::Address).chain(all_ports()).collect(),
-        ([host], None) => ready.filter(|endpoint| host_label(endpoint) == *host).map(address).collect(),
+        ([], None) if service.cluster_ips.is_empty() => {
+            ready.map(address).chain(all_ports()).collect()
+        }
+        ([], None) => {
+            service.cluster_ips.iter().copied().map(Record::Address).chain(all_ports()).collect()
+        }
+        ([host], None) => {
+            ready.filter(|endpoint| host_label(endpoint) == *host).map(address).collect()
+        }
         ([port_name, protocol], None) => locations(cluster, name, service, |port| {
             format!("_{}", port.name) == *port_name && format!("_{}", port.protocol) == *protocol
         }),
@@ -64,12 +80,21 @@ fn of_service(cluster: &Cluster, name: &Name, service: &Service, below: &[&str])
 }
 
 /// The SRV records of some ports. Those of a headless Service are its slices', whether or not the Service lists them.
-fn locations(cluster: &Cluster, name: &Name, service: &Service, is_asked: impl Fn(&Port) -> bool) -> BTreeSet<Record> {
+fn locations(
+    cluster: &Cluster,
+    name: &Name,
+    service: &Service,
+    is_asked: impl Fn(&Port) -> bool,
+) -> BTreeSet<Record> {
     if !service.cluster_ips.is_empty() {
         let ports = service.ports.iter().filter(|port| is_asked(port));
-        return ports.map(|port| Record::Service(port.number, service_name(name))).take(LOCATIONS_MAX).collect();
+        return ports
+            .map(|port| Record::Service(port.number, service_name(name)))
+            .take(LOCATIONS_MAX)
+            .collect();
     }
-    let ports = cluster.slices_of(name).flat_map(|slice| slice.ports.iter().map(move |port| (slice, port)));
+    let ports =
+        cluster.slices_of(name).flat_map(|slice| slice.ports.iter().map(move |port| (slice, port)));
     let records = ports.filter(|(_, port)| is_asked(port)).flat_map(|(slice, port)| {
         let ready = slice.endpoints.iter().filter(|endpoint| endpoint.is_ready);
         ready.map(|endpoint| Record::Service(port.number, endpoint_name(name, endpoint)))
@@ -81,10 +106,13 @@ fn locations(cluster: &Cluster, name: &Name, service: &Service, is_asked: impl F
 pub fn reverse(cluster: &Cluster, address: IpAddr) -> Option<BTreeSet<Record>> {
     let mut records = BTreeSet::new();
     for name in cluster.services_at(address) {
-        if cluster.services.get(name).is_some_and(|service| service.cluster_ips.contains(&address)) {
+        if cluster.services.get(name).is_some_and(|service| service.cluster_ips.contains(&address))
+        {
             return Some([Record::Pointer(service_name(name))].into());
         }
-        let ready = cluster.endpoints(name).filter(|endpoint| endpoint.is_ready && endpoint.address == address);
+        let ready = cluster
+            .endpoints(name)
+            .filter(|endpoint| endpoint.is_ready && endpoint.address == address);
         records.extend(ready.map(|endpoint| Record::Pointer(endpoint_name(name, endpoint))));
     }
     let mut ranges = cluster.service_ranges().chain(cluster.pod_subnets());

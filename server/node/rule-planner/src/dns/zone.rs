@@ -29,8 +29,15 @@ impl Zone {
     pub fn new(domain: &str) -> Result<Self, ProtoError> {
         let origin = Name::from_ascii(domain)?.append_domain(&Name::root())?;
         // The serial and the times are for secondary servers, of which there are none.
-        let soa =
-            SOA::new(origin.prepend_label("ns")?, origin.prepend_label("hostmaster")?, 1, 7200, 1800, 86400, TTL_S);
+        let soa = SOA::new(
+            origin.prepend_label("ns")?,
+            origin.prepend_label("hostmaster")?,
+            1,
+            7200,
+            1800,
+            86400,
+            TTL_S,
+        );
         Ok(Self { soa: Record::from_rdata(origin.clone(), TTL_S, RData::SOA(soa)), origin })
     }
 
@@ -45,11 +52,16 @@ impl Zone {
         let code = if found.is_some() { ResponseCode::NoError } else { ResponseCode::NXDomain };
         let mut response = Message::error_msg(0, OpCode::Query, code);
         response.metadata.authoritative = true;
-        let is_asked =
-            |kind| query.query_type == RecordType::ANY || [query.query_type, RecordType::CNAME].contains(&kind);
+        let is_asked = |kind| {
+            query.query_type == RecordType::ANY
+                || [query.query_type, RecordType::CNAME].contains(&kind)
+        };
         let soa = (query.name == self.origin).then(|| self.soa.clone());
-        response.answers =
-            self.records(&query.name, found).chain(soa).filter(|it| is_asked(it.record_type())).collect();
+        response.answers = self
+            .records(&query.name, found)
+            .chain(soa)
+            .filter(|it| is_asked(it.record_type()))
+            .collect();
         if response.answers.is_empty() && is_forward {
             response.authorities.push(self.soa.clone());
         }
@@ -58,24 +70,37 @@ impl Zone {
 
     fn lookup(&self, cluster: &Cluster, name: &Name) -> Option<BTreeSet<Data>> {
         let own_labels = name.iter().take(name.iter().count() - self.origin.iter().count());
-        let relative = own_labels.map(String::from_utf8_lossy).collect::<Vec<_>>().join(".").to_ascii_lowercase();
+        let relative = own_labels
+            .map(String::from_utf8_lossy)
+            .collect::<Vec<_>>()
+            .join(".")
+            .to_ascii_lowercase();
         records::lookup(cluster, &relative)
     }
 
     fn reverse(cluster: &Cluster, name: &Name) -> Option<BTreeSet<Data>> {
-        let range = name.parse_arpa_name().ok().filter(|range| range.prefix_len() == range.max_prefix_len())?;
+        let range = name
+            .parse_arpa_name()
+            .ok()
+            .filter(|range| range.prefix_len() == range.max_prefix_len())?;
         records::reverse(cluster, range.addr())
     }
 
     fn records(&self, name: &Name, found: Option<BTreeSet<Data>>) -> impl Iterator<Item = Record> {
-        found.into_iter().flatten().filter_map(|data| Some(Record::from_rdata(name.clone(), TTL_S, self.rdata(data)?)))
+        found
+            .into_iter()
+            .flatten()
+            .filter_map(|data| Some(Record::from_rdata(name.clone(), TTL_S, self.rdata(data)?)))
     }
 
     fn rdata(&self, data: Data) -> Option<RData> {
-        let below = |origin: &Name, name: String| Name::from_ascii(name).ok()?.append_domain(origin).ok();
+        let below =
+            |origin: &Name, name: String| Name::from_ascii(name).ok()?.append_domain(origin).ok();
         Some(match data {
             Data::Address(address) => address.into(),
-            Data::Service(port, name) => RData::SRV(SRV::new(0, SRV_WEIGHT, port, below(&self.origin, name)?)),
+            Data::Service(port, name) => {
+                RData::SRV(SRV::new(0, SRV_WEIGHT, port, below(&self.origin, name)?))
+            }
             Data::Pointer(name) => RData::PTR(PTR(below(&self.origin, name)?)),
             Data::Alias(name) => RData::CNAME(CNAME(below(&Name::root(), name)?)),
             Data::Text(text) => RData::TXT(TXT::try_from(text.to_owned()).ok()?),

@@ -33,7 +33,10 @@ impl EndpointSlice {
     pub fn read(slice: &discovery::EndpointSlice) -> Self {
         let metadata = slice.metadata();
         Self {
-            service: Name::new(metadata.namespace(), metadata.labels().at("kubernetes.io/service-name")),
+            service: Name::new(
+                metadata.namespace(),
+                metadata.labels().at("kubernetes.io/service-name"),
+            ),
             is_headless: metadata.labels().contains_key("service.kubernetes.io/headless"),
             ports: slice.ports().iter().filter_map(Port::of_slice).collect(),
             endpoints: slice.endpoints().iter().filter_map(Endpoint::read).collect(),
@@ -49,7 +52,8 @@ impl Endpoint {
             hostname: endpoint.hostname().into(),
             node: endpoint.node_name().into(),
             is_ready: conditions.ready() != Some(false),
-            is_draining: conditions.terminating() == Some(true) && conditions.serving() != Some(false),
+            is_draining: conditions.terminating() == Some(true)
+                && conditions.serving() != Some(false),
             for_zones: hints.for_zones().iter().map(|zone| zone.name().into()).collect(),
             for_nodes: hints.for_nodes().iter().map(|node| node.name().into()).collect(),
         })

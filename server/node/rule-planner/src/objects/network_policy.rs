@@ -53,7 +53,8 @@ pub(crate) enum PolicyPort {
 impl NetworkPolicy {
     pub fn read(policy: &networking::NetworkPolicy) -> Self {
         let spec = policy.spec();
-        let applies = |direction| spec.policy_types().iter().any(|listed| listed == Some(direction));
+        let applies =
+            |direction| spec.policy_types().iter().any(|listed| listed == Some(direction));
         let ingress = spec.ingress().iter().map(|rule| PolicyRule::read(rule.from(), rule.ports()));
         let egress = spec.egress().iter().map(|rule| PolicyRule::read(rule.to(), rule.ports()));
         Self {
@@ -80,8 +81,16 @@ impl NetworkPolicy {
 impl PolicyRule {
     fn read(peers: &[NetworkPolicyPeer], ports: &[NetworkPolicyPort]) -> Self {
         Self {
-            peers: if peers.is_empty() { vec![Peer::Any] } else { peers.iter().filter_map(Peer::read).collect() },
-            ports: if ports.is_empty() { vec![PolicyPort::Any] } else { ports.iter().map(PolicyPort::read).collect() },
+            peers: if peers.is_empty() {
+                vec![Peer::Any]
+            } else {
+                peers.iter().filter_map(Peer::read).collect()
+            },
+            ports: if ports.is_empty() {
+                vec![PolicyPort::Any]
+            } else {
+                ports.iter().map(PolicyPort::read).collect()
+            },
         }
     }
 }
@@ -89,7 +98,10 @@ impl PolicyRule {
 impl Peer {
     fn read(peer: &NetworkPolicyPeer) -> Option<Self> {
         if let Some(block) = peer.ip_block().present() {
-            return Some(Self::Block { range: block.cidr().parse().ok()?, except: parse_all(block.except()) });
+            return Some(Self::Block {
+                range: block.cidr().parse().ok()?,
+                except: parse_all(block.except()),
+            });
         }
         let pods = selector(peer.pod_selector()).unwrap_or_default();
         Some(Self::Pods { namespaces: selector(peer.namespace_selector()), pods })
@@ -101,7 +113,9 @@ impl PolicyPort {
         let protocol = Protocol::named(port.text(NetworkPolicyPort::PROTOCOL).unwrap_or_default());
         match (port.port().as_str(), port_number(port.port().as_int())) {
             (Some(name), _) => Self::Named { protocol, name: name.into() },
-            (_, Some(first)) => Self::Range { protocol, first, last: port_number(port.end_port()).unwrap_or(first) },
+            (_, Some(first)) => {
+                Self::Range { protocol, first, last: port_number(port.end_port()).unwrap_or(first) }
+            }
             _ => Self::Range { protocol, first: 0, last: u16::MAX },
         }
     }

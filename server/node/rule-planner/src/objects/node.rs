@@ -37,7 +37,11 @@ impl Node {
             zone: labels.at("topology.kubernetes.io/zone").into(),
             wireguard_key: node.metadata().annotations().at(WIREGUARD_KEY).into(),
             is_leaving: node.metadata().deletion_timestamp().is_present()
-                || node.spec().taints().iter().any(|taint| taint.key() == "ToBeDeletedByClusterAutoscaler"),
+                || node
+                    .spec()
+                    .taints()
+                    .iter()
+                    .any(|taint| taint.key() == "ToBeDeletedByClusterAutoscaler"),
             takes_external_traffic: is_ready
                 && !labels.contains_key("node.kubernetes.io/exclude-from-external-load-balancers"),
         })

@@ -25,7 +25,10 @@ impl Pod {
             labels: PartialObjectMetadata::of(pod).metadata().labels().json().clone(),
             node: text(pod, "nodeName").into(),
             addresses: parse_all(ListOf::of(&pod["addresses"])).into(),
-            ports: ListOf::<ContainerPort>::of(&pod["ports"]).iter().filter_map(Port::of_container).collect(),
+            ports: ListOf::<ContainerPort>::of(&pod["ports"])
+                .iter()
+                .filter_map(Port::of_container)
+                .collect(),
         }
     }
 }

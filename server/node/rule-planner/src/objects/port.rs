@@ -51,7 +51,10 @@ pub(crate) struct Port {
 impl Port {
     pub fn of_service(port: &ServicePort) -> Option<Self> {
         let node_port = port_number(port.node_port());
-        Some(Self { node_port, ..Self::new(port.name(), port.text(ServicePort::PROTOCOL), port.port())? })
+        Some(Self {
+            node_port,
+            ..Self::new(port.name(), port.text(ServicePort::PROTOCOL), port.port())?
+        })
     }
 
     pub fn of_slice(port: &EndpointPort) -> Option<Self> {
@@ -69,7 +72,10 @@ impl Port {
 
     /// The number of the port with a name and a protocol.
     pub fn find(ports: &[Self], name: &str, protocol: Protocol) -> Option<u16> {
-        ports.iter().find(|port| port.name == name && port.protocol == protocol).map(|port| port.number)
+        ports
+            .iter()
+            .find(|port| port.name == name && port.protocol == protocol)
+            .map(|port| port.number)
     }
 }
 

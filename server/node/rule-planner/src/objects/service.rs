@@ -4,7 +4,9 @@ use std::net::IpAddr;
 
 use api_json::Text;
 use api_kinds::networking::cidr::{ANNOUNCED_CONDITION, IpNet, parse_all};
-use api_types::core::{self, ServiceExternalTrafficPolicy, ServiceInternalTrafficPolicy, ServiceType};
+use api_types::core::{
+    self, ServiceExternalTrafficPolicy, ServiceInternalTrafficPolicy, ServiceType,
+};
 
 use super::port::{Port, port_number};
 
@@ -34,10 +36,12 @@ pub(crate) struct Service {
 impl Service {
     pub fn read(service: &core::Service) -> Self {
         let (spec, status) = (service.spec(), service.status());
-        let routed = status.load_balancer().ingress().iter().filter(|ingress| ingress.ip_mode() != "Proxy");
+        let routed =
+            status.load_balancer().ingress().iter().filter(|ingress| ingress.ip_mode() != "Proxy");
         Self {
             cluster_ips: parse_all(spec.cluster_ips()).into(),
-            external_name: (spec.type_() == Some(ServiceType::ExternalName)).then(|| spec.external_name().into()),
+            external_name: (spec.type_() == Some(ServiceType::ExternalName))
+                .then(|| spec.external_name().into()),
             external_ips: parse_all(spec.external_ips()),
             balancer_ips: routed.filter_map(|ingress| ingress.ip().parse().ok()).collect(),
             source_ranges: parse_all(spec.load_balancer_source_ranges()),
@@ -48,10 +52,15 @@ impl Service {
                 .client_ip()
                 .timeout_seconds()
                 .and_then(|seconds| seconds.try_into().ok()),
-            internal_local: spec.internal_traffic_policy() == Some(ServiceInternalTrafficPolicy::Local),
-            external_local: spec.external_traffic_policy() == Some(ServiceExternalTrafficPolicy::Local),
+            internal_local: spec.internal_traffic_policy()
+                == Some(ServiceInternalTrafficPolicy::Local),
+            external_local: spec.external_traffic_policy()
+                == Some(ServiceExternalTrafficPolicy::Local),
             has_selector: !spec.selector().is_empty(),
-            has_other_proxy: service.metadata().labels().contains_key("service.kubernetes.io/service-proxy-name"),
+            has_other_proxy: service
+                .metadata()
+                .labels()
+                .contains_key("service.kubernetes.io/service-proxy-name"),
             is_announced: status.conditions().condition(ANNOUNCED_CONDITION).is_some(),
         }
     }

@@ -94,45 +94,67 @@ impl Balancer {
     /// Replaces the groups of an owner.
     pub fn replace(&mut self, owner: &str, groups: &[Group], entries: &mut Entries) {
         let old = self.by_owner.remove(owner).unwrap_or_default();
-        for mark in old.groups.iter().flat_map(|(group, endpoints)| endpoints.iter().chain([group])) {
+        for mark in old.groups.iter().flat_map(|(group, endpoints)| endpoints.iter().chain([group]))
+        {
             self.used_marks.remove(mark);
         }
 
         let translations = translations(groups);
-        self.retired.extend(old.translations.iter().filter(|old| translations.binary_search(old).is_err()));
+        self.retired
+            .extend(old.translations.iter().filter(|old| translations.binary_search(old).is_err()));
         for translation in &translations {
             self.retired.remove(translation);
         }
 
-        let udp: Vec<_> =
-            groups.iter().filter(|group| group.protocol == Protocol::Udp).flat_map(udp_frontends).collect();
+        let udp: Vec<_> = groups
+            .iter()
+            .filter(|group| group.protocol == Protocol::Udp)
+            .flat_map(udp_frontends)
+            .collect();
         if udp != old.udp {
-            let emptied = old.udp.iter().map(|old| UdpFrontend { address: old.address, serving: BTreeSet::new() });
+            let emptied = old
+                .udp
+                .iter()
+                .map(|old| UdpFrontend { address: old.address, serving: BTreeSet::new() });
             self.changed_udp.extend(emptied.chain(udp.iter().cloned()));
         }
         if !groups.is_empty() {
-            let groups = groups.iter().map(|group| self.add_group(owner, group, &old, entries)).collect();
+            let groups =
+                groups.iter().map(|group| self.add_group(owner, group, &old, entries)).collect();
             self.by_owner.insert(owner.to_owned(), Programmed { groups, udp, translations });
         }
     }
 
     pub fn touch_udp(&mut self) {
-        self.changed_udp.extend(self.by_owner.values().flat_map(|programmed| programmed.udp.iter().cloned()));
+        self.changed_udp
+            .extend(self.by_owner.values().flat_map(|programmed| programmed.udp.iter().cloned()));
     }
 
-    fn add_group(&mut self, owner: &str, group: &Group, old: &Programmed, entries: &mut Entries) -> (u32, Vec<u32>) {
+    fn add_group(
+        &mut self,
+        owner: &str,
+        group: &Group,
+        old: &Programmed,
+        entries: &mut Entries,
+    ) -> (u32, Vec<u32>) {
         let Group { family, protocol, port, .. } = *group;
         let mark = self.allocate_mark(group, &format!("{owner} {family:?} {protocol} {port}"));
         let mut members = BTreeSet::new();
         for endpoint in &group.endpoints {
             let member = self.allocate_mark(group, &format!("{mark} {endpoint}"));
-            entries.mapping(family, "endpoints", member, format_args!("{} . {}", endpoint.ip(), endpoint.port()));
+            entries.mapping(
+                family,
+                "endpoints",
+                member,
+                format_args!("{} . {}", endpoint.ip(), endpoint.port()),
+            );
             if group.affinity_s.is_some() {
                 entries.member(family, "members", format_args!("{mark} . {member}"));
             }
             members.insert(member);
         }
-        let old_slots = old.groups.iter().find(|(old, _)| *old == mark).map_or(&[][..], |(_, slots)| slots);
+        let old_slots =
+            old.groups.iter().find(|(old, _)| *old == mark).map_or(&[][..], |(_, slots)| slots);
         let slots = assign_slots(old_slots, members);
         for (slot, member) in slots.iter().enumerate() {
             entries.mapping(family, "slots", format_args!("{mark} . {slot}"), member);
@@ -168,7 +190,8 @@ fn add_chooser(group: &Group, entries: &mut Entries) -> String {
     }
     let draw = format!("meta priority set numgen random mod {count}");
     // nft 1.0.6 cannot have packets write keys longer than 16 bytes. Clients with equal hashes merely share an endpoint.
-    let hash_client = format!("meta priority set jhash {} saddr mod {} seed 1", keyword(group.family), u32::MAX);
+    let hash_client =
+        format!("meta priority set jhash {} saddr mod {} seed 1", keyword(group.family), u32::MAX);
     let (name, mut rules) = match group.affinity_s {
         None => (format!("one-of-{count}"), vec![format!("{draw} ct mark set ct mark . meta priority map @slots")]),
         Some(seconds) => (
@@ -195,8 +218,13 @@ fn add_frontend(group: &Group, mark: u32, frontend: &Frontend, entries: &mut Ent
     entries.mapping(family, frontend.map, &key, mark);
     if !frontend.sources.is_empty() {
         let ranges = frontend.sources.iter().filter(|range| Family::of(range.addr()) == family);
-        let allowed = ranges.map(|range| format!("{} saddr {} return", keyword(family), range.trunc()));
-        entries.chain(family, &format!("sources-{mark}"), &allowed.chain(["drop".to_owned()]).collect::<Vec<_>>());
+        let allowed =
+            ranges.map(|range| format!("{} saddr {} return", keyword(family), range.trunc()));
+        entries.chain(
+            family,
+            &format!("sources-{mark}"),
+            &allowed.chain(["drop".to_owned()]).collect::<Vec<_>>(),
+        );
         entries.mapping(family, "source-ranges", key, format_args!("jump sources-{mark}"));
     }
 }
@@ -204,7 +232,8 @@ fn add_frontend(group: &Group, mark: u32, frontend: &Frontend, entries: &mut Ent
 fn translations(groups: &[Group]) -> Vec<Translation> {
     let mut all = BTreeSet::new();
     for group in groups.iter().filter(|group| group.protocol != Protocol::Udp) {
-        for frontend in group.frontends.iter().map(|frontend| frontend.socket_address(group.family)) {
+        for frontend in group.frontends.iter().map(|frontend| frontend.socket_address(group.family))
+        {
             all.extend(group.endpoints.iter().map(|&endpoint| Translation { frontend, endpoint }));
         }
     }
@@ -212,8 +241,8 @@ fn translations(groups: &[Group]) -> Vec<Translation> {
 }
 
 fn udp_frontends(group: &Group) -> impl Iterator<Item = UdpFrontend> {
-    group
-        .frontends
-        .iter()
-        .map(|frontend| UdpFrontend { address: frontend.socket_address(group.family), serving: group.serving.clone() })
+    group.frontends.iter().map(|frontend| UdpFrontend {
+        address: frontend.socket_address(group.family),
+        serving: group.serving.clone(),
+    })
 }

@@ -34,7 +34,11 @@ pub(crate) struct Rules {
 
 impl Rules {
     pub fn new(node: &LocalNode) -> Self {
-        Self { ruleset: Ruleset::new(node.families()), balancer: Balancer::default(), problems: Vec::new() }
+        Self {
+            ruleset: Ruleset::new(node.families()),
+            balancer: Balancer::default(),
+            problems: Vec::new(),
+        }
     }
 
     /// Generates the outdated rules anew. Their owners are Services, and two names that no Service can have.

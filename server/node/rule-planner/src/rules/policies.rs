@@ -32,7 +32,8 @@ pub(super) fn entries(inputs: &Inputs<'_>, problems: &mut Vec<Problem>) -> Entri
         for address in attachment.addresses.iter().copied() {
             for direction in [Direction::Ingress, Direction::Egress] {
                 let family = Family::of(address);
-                PodChain { inputs, entries: &mut entries, size, pod, family, direction }.add(address, problems);
+                PodChain { inputs, entries: &mut entries, size, pod, family, direction }
+                    .add(address, problems);
             }
         }
     }
@@ -60,26 +61,40 @@ impl<'a> PodChain<'a> {
             .get(self.pod)
             .filter(|_| self.direction == Direction::Ingress)
             .map(|pod| &pod.ports);
-        let name = set_name(side, (policies.iter().map(|(name, _)| name).collect::<Vec<_>>(), own_ports));
+        let name =
+            set_name(side, (policies.iter().map(|(name, _)| name).collect::<Vec<_>>(), own_ports));
         if !self.entries.has_chain(self.family, &name) {
             let mut rules = Vec::new();
             // Rules only allow: a policy that is cut short leaves its pods isolated.
             for (policy, allowed) in policies {
-                match contain(Part::Network, || allowed.iter().try_for_each(|rule| self.allow(rule, &mut rules))) {
+                match contain(Part::Network, || {
+                    allowed.iter().try_for_each(|rule| self.allow(rule, &mut rules))
+                }) {
                     Ok(Some(())) => {}
                     Ok(None) => {
                         let message = format!(
                             "The policy allows less than it says: those of its namespace need more than {ENTRIES_MAX} rules and addresses on this node"
                         );
-                        problems.push(Problem::too_large(Resource::NetworkPolicies, policy, message));
+                        problems.push(Problem::too_large(
+                            Resource::NetworkPolicies,
+                            policy,
+                            message,
+                        ));
                     }
-                    Err(panic) => problems.push(Problem::panic(Resource::NetworkPolicies, policy, &panic)),
+                    Err(panic) => {
+                        problems.push(Problem::panic(Resource::NetworkPolicies, policy, &panic))
+                    }
                 }
             }
             rules.push("counter drop".to_owned());
             self.entries.chain(self.family, &name, &rules);
         }
-        self.entries.mapping(self.family, &format!("{side}-pods"), address, format_args!("jump {name}"));
+        self.entries.mapping(
+            self.family,
+            &format!("{side}-pods"),
+            address,
+            format_args!("jump {name}"),
+        );
     }
 
     /// The policies that apply to the pod, with their rules; `None` when it is not isolated. While its labels are unknown, every
@@ -115,7 +130,9 @@ impl<'a> PodChain<'a> {
         let field = format!("{} {end}", keyword(self.family));
         match peer {
             Peer::Any => Some(String::new()),
-            Peer::Pods { namespaces, pods } => Some(format!("{field} @{} ", self.peer_set(namespaces.as_ref(), pods))),
+            Peer::Pods { namespaces, pods } => {
+                Some(format!("{field} @{} ", self.peer_set(namespaces.as_ref(), pods)))
+            }
             Peer::Block { range, except } => (Family::of(range.addr()) == self.family).then(|| {
                 let except = except.iter().filter(|part| range.contains(*part)).map(IpNet::trunc);
                 let except = match outermost(except.collect())[..] {
@@ -123,7 +140,10 @@ impl<'a> PodChain<'a> {
                     [part] => format!("{field} != {part} "),
                     // A rule has room for 128 expressions.
                     ref parts => {
-                        format!("{field} != @{} ", self.interval_set("except", address_type(self.family), parts))
+                        format!(
+                            "{field} != @{} ",
+                            self.interval_set("except", address_type(self.family), parts)
+                        )
                     }
                 };
                 format!("{field} {} {except}", range.trunc())
@@ -133,21 +153,27 @@ impl<'a> PodChain<'a> {
 
     /// As [`Self::match_peer`], for ports: alternatives, two for each protocol at most.
     fn match_ports(&mut self, ports: &[PolicyPort]) -> Vec<String> {
-        let (mut ranges, mut names) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, BTreeSet<_>>::new());
+        let (mut ranges, mut names) =
+            (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, BTreeSet<_>>::new());
         for port in ports {
             match port {
                 PolicyPort::Any => return vec![String::new()],
                 PolicyPort::Range { protocol, first, last } => {
                     ranges.entry(*protocol).or_default().push((*first, *last.max(first)))
                 }
-                PolicyPort::Named { protocol, name } => drop(names.entry(*protocol).or_default().insert(name.as_str())),
+                PolicyPort::Named { protocol, name } => {
+                    drop(names.entry(*protocol).or_default().insert(name.as_str()))
+                }
             }
         }
         let mut matches = Vec::new();
         for (protocol, names) in names {
             if self.direction == Direction::Egress {
                 let set = self.named_port_set(&names, protocol);
-                matches.push(format!("meta l4proto {protocol} {} daddr . th dport @{set} ", keyword(self.family)));
+                matches.push(format!(
+                    "meta l4proto {protocol} {} daddr . th dport @{set} ",
+                    keyword(self.family)
+                ));
             } else if let Some(pod) = self.inputs.cluster.pods.get(self.pod) {
                 named_ports(pod, &names, protocol)
                     .for_each(|number| ranges.entry(protocol).or_default().push((number, number)));
@@ -164,7 +190,12 @@ impl<'a> PodChain<'a> {
     }
 
     /// Adds a set of intervals that do not overlap, and returns its name.
-    fn interval_set(&mut self, prefix: &str, key_type: &str, intervals: &[impl Debug + Display]) -> String {
+    fn interval_set(
+        &mut self,
+        prefix: &str,
+        key_type: &str,
+        intervals: &[impl Debug + Display],
+    ) -> String {
         let set = set_name(prefix, intervals);
         if !self.entries.has_set(self.family, &set) {
             self.entries.set(self.family, &set, &format!("{key_type}; flags interval"));
@@ -188,12 +219,18 @@ impl<'a> PodChain<'a> {
         self.entries.set(self.family, &set, address_type(self.family));
         let all = cluster.namespace_labels.iter();
         let namespaces = match namespaces {
-            Some(selector) => all.filter(|(_, labels)| selector.matches_json(labels)).map(|(it, _)| &it.name).collect(),
+            Some(selector) => all
+                .filter(|(_, labels)| selector.matches_json(labels))
+                .map(|(it, _)| &it.name)
+                .collect(),
             None => vec![own],
         };
-        let candidates = namespaces.into_iter().flat_map(|namespace| in_namespace(&cluster.pods, namespace));
+        let candidates =
+            namespaces.into_iter().flat_map(|namespace| in_namespace(&cluster.pods, namespace));
         let mut examined = 0;
-        for (name, pod) in candidates.inspect(|_| examined += 1).filter(|(_, pod)| pods.matches_json(&pod.labels)) {
+        for (name, pod) in
+            candidates.inspect(|_| examined += 1).filter(|(_, pod)| pods.matches_json(&pod.labels))
+        {
             for address in self.addresses(name, pod) {
                 self.member(&set, address);
             }
@@ -208,7 +245,11 @@ impl<'a> PodChain<'a> {
         if self.entries.has_set(self.family, &set) {
             return set;
         }
-        self.entries.set(self.family, &set, &format!("{} . inet_service", address_type(self.family)));
+        self.entries.set(
+            self.family,
+            &set,
+            &format!("{} . inet_service", address_type(self.family)),
+        );
         *self.size += self.inputs.cluster.pods.len() / PODS_PER_ENTRY;
         for (name, pod) in &self.inputs.cluster.pods {
             for number in named_ports(pod, names, protocol) {
@@ -221,9 +262,17 @@ impl<'a> PodChain<'a> {
     }
 
     fn addresses(&self, name: &Name, pod: &Pod) -> Vec<IpAddr> {
-        let attached = self.inputs.attachments.iter().filter(|it| it.pod == *name).flat_map(|it| &it.addresses);
-        let mut all =
-            if pod.node == self.inputs.node.name { attached.copied().collect() } else { pod.addresses.to_vec() };
+        let attached = self
+            .inputs
+            .attachments
+            .iter()
+            .filter(|it| it.pod == *name)
+            .flat_map(|it| &it.addresses);
+        let mut all = if pod.node == self.inputs.node.name {
+            attached.copied().collect()
+        } else {
+            pod.addresses.to_vec()
+        };
         all.retain(|address| Family::of(*address) == self.family);
         all
     }
@@ -232,8 +281,9 @@ impl<'a> PodChain<'a> {
 /// The numbers of a pod's ports with some names. Of several with one name the first counts.
 fn named_ports(pod: &Pod, names: &BTreeSet<&str>, protocol: Protocol) -> impl Iterator<Item = u16> {
     let mut seen = BTreeSet::new();
-    let is_meant =
-        move |port: &&Port| port.protocol == protocol && names.contains(&*port.name) && seen.insert(port.name.clone());
+    let is_meant = move |port: &&Port| {
+        port.protocol == protocol && names.contains(&*port.name) && seen.insert(port.name.clone())
+    };
     pod.ports.iter().filter(is_meant).map(|port| port.number)
 }
 
@@ -249,7 +299,11 @@ fn merged(mut ranges: Vec<(u16, u16)>) -> Vec<String> {
     });
     ranges
         .into_iter()
-        .map(|(first, last)| if first == last { first.to_string() } else { format!("{first}-{last}") })
+        .map(
+            |(first, last)| {
+                if first == last { first.to_string() } else { format!("{first}-{last}") }
+            },
+        )
         .collect()
 }
 

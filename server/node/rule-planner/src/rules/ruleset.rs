@@ -49,8 +49,10 @@ impl Entries {
     }
 
     pub fn mapping(&mut self, family: Family, map: &str, key: impl Display, value: impl Display) {
-        self.0
-            .insert((family, Item::Element { set: map.into(), key: key.to_string().into() }), value.to_string().into());
+        self.0.insert(
+            (family, Item::Element { set: map.into(), key: key.to_string().into() }),
+            value.to_string().into(),
+        );
     }
 }
 
@@ -90,7 +92,8 @@ impl Ruleset {
     }
 
     fn content(&self, key: &Key) -> Option<&Text> {
-        let ((first, _), content) = self.contents.range((key.clone(), Owner::default())..).next()?;
+        let ((first, _), content) =
+            self.contents.range((key.clone(), Owner::default())..).next()?;
         (first == key).then_some(content)
     }
 
@@ -109,7 +112,10 @@ impl Ruleset {
 
     pub fn reload(&mut self) -> String {
         self.touched = self.contents.keys().map(|(key, _)| (key.clone(), None)).collect();
-        let tables = self.families.iter().flat_map(|family| [deletion_script(*family), creation_script(*family)]);
+        let tables = self
+            .families
+            .iter()
+            .flat_map(|family| [deletion_script(*family), creation_script(*family)]);
         tables.collect::<String>() + &self.increment()
     }
 }
@@ -125,14 +131,21 @@ impl Script {
     fn add(&mut self, (family, item): &(Family, Item), content: &str) {
         let ip = keyword(*family);
         match item {
-            Item::Set(name) => self.command(&format!("add set {ip} trireme {name} {{ type {content}; }}")),
+            Item::Set(name) => {
+                self.command(&format!("add set {ip} trireme {name} {{ type {content}; }}"))
+            }
             Item::Chain(name) => {
                 self.command(&format!("add chain {ip} trireme {name}"));
-                content.lines().for_each(|rule| self.command(&format!("add rule {ip} trireme {name} {rule}")));
+                content
+                    .lines()
+                    .for_each(|rule| self.command(&format!("add rule {ip} trireme {name} {rule}")));
             }
             Item::Element { set, key } => {
                 let separator = if content.is_empty() { "" } else { " : " };
-                self.element(format!("add element {ip} trireme {set}"), &format!("{key}{separator}{content}"));
+                self.element(
+                    format!("add element {ip} trireme {set}"),
+                    &format!("{key}{separator}{content}"),
+                );
             }
         }
     }
@@ -141,9 +154,13 @@ impl Script {
         let ip = keyword(*family);
         match item {
             Item::Set(name) => self.command(&format!("delete set {ip} trireme {name}")),
-            Item::Chain(name) if is_replaced => self.command(&format!("flush chain {ip} trireme {name}")),
+            Item::Chain(name) if is_replaced => {
+                self.command(&format!("flush chain {ip} trireme {name}"))
+            }
             Item::Chain(name) => self.command(&format!("delete chain {ip} trireme {name}")),
-            Item::Element { set, key } => self.element(format!("delete element {ip} trireme {set}"), key),
+            Item::Element { set, key } => {
+                self.element(format!("delete element {ip} trireme {set}"), key)
+            }
         }
     }
 

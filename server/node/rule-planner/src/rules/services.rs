@@ -19,21 +19,26 @@ type Target<'a> = (SocketAddr, &'a Endpoint);
 
 pub(super) fn groups(inputs: &Inputs<'_>, name: &Name) -> Result<Vec<Group>, Problem> {
     let is_ours = inputs.node.proxies_services || *name == Name::dns_service();
-    let Some(service) = inputs.cluster.services.get(name).filter(|service| is_ours && !service.has_other_proxy) else {
+    let Some(service) =
+        inputs.cluster.services.get(name).filter(|service| is_ours && !service.has_other_proxy)
+    else {
         return Ok(Vec::new());
     };
     if size(inputs, name, service) > ENTRIES_MAX {
-        let message =
-            format!("The Service is not proxied: its ports times its addresses and endpoints exceed {ENTRIES_MAX}");
+        let message = format!(
+            "The Service is not proxied: its ports times its addresses and endpoints exceed {ENTRIES_MAX}"
+        );
         return Err(Problem::too_large(Resource::Services, name, message));
     }
     let mut groups = Vec::new();
     for cluster_ip in service.cluster_ips.iter().copied() {
         for port in &service.ports {
-            let (mut all, mut local) = port_groups(inputs, name, service, port, Family::of(cluster_ip));
+            let (mut all, mut local) =
+                port_groups(inputs, name, service, port, Family::of(cluster_ip));
             let internal = if service.internal_local { &mut local } else { &mut all };
             internal.frontends.push(Frontend::new("cluster-ips", Some(cluster_ip), port.number));
-            let external = |maps| external_frontends(inputs.node, service, port, Family::of(cluster_ip), maps);
+            let external =
+                |maps| external_frontends(inputs.node, service, port, Family::of(cluster_ip), maps);
             if service.external_local {
                 local.frontends.extend(external(["external-ips", "node-ports"]));
                 all.frontends.extend(external(["inside-external-ips", "inside-node-ports"]));
@@ -53,22 +58,38 @@ pub(super) fn add_hairpins(inputs: &Inputs<'_>, name: &Name, entries: &mut Entri
         return;
     }
     let endpoints = inputs.cluster.slices_of(name).flat_map(|slice| &slice.endpoints);
-    for Endpoint { address, .. } in endpoints.filter(|it| it.node == node.name && it.address != node.address) {
+    for Endpoint { address, .. } in
+        endpoints.filter(|it| it.node == node.name && it.address != node.address)
+    {
         entries.member(Family::of(*address), "hairpin", format_args!("{address} . {address}"));
     }
 }
 
 /// About how many entries a Service needs: each port has its own for every frontend, source range and endpoint.
 fn size(inputs: &Inputs<'_>, name: &Name, service: &Service) -> usize {
-    let frontends = service.external_ips.len() + service.balancer_ips.len() * (1 + service.source_ranges.len());
-    let endpoints: usize = inputs.cluster.slices_of(name).map(|slice| slice.endpoints.len().max(1)).sum();
-    service.cluster_ips.first().map_or(0, |_| service.ports.len().saturating_mul(frontends + endpoints))
+    let frontends =
+        service.external_ips.len() + service.balancer_ips.len() * (1 + service.source_ranges.len());
+    let endpoints: usize =
+        inputs.cluster.slices_of(name).map(|slice| slice.endpoints.len().max(1)).sum();
+    service
+        .cluster_ips
+        .first()
+        .map_or(0, |_| service.ports.len().saturating_mul(frontends + endpoints))
 }
 
 /// The groups of a port for the traffic policies `Cluster` and `Local`.
-fn port_groups(inputs: &Inputs<'_>, name: &Name, service: &Service, port: &Port, family: Family) -> (Group, Group) {
-    let mut targets: Vec<_> =
-        inputs.cluster.targets(name, port).filter(|(at, _)| Family::of(at.ip()) == family).collect();
+fn port_groups(
+    inputs: &Inputs<'_>,
+    name: &Name,
+    service: &Service,
+    port: &Port,
+    family: Family,
+) -> (Group, Group) {
+    let mut targets: Vec<_> = inputs
+        .cluster
+        .targets(name, port)
+        .filter(|(at, _)| Family::of(at.ip()) == family)
+        .collect();
     let built_in = built_in_endpoints(inputs, name, service, family);
     let all = Group {
         family,
@@ -77,7 +98,9 @@ fn port_groups(inputs: &Inputs<'_>, name: &Name, service: &Service, port: &Port,
         is_local: false,
         affinity_s: service.affinity_s,
         frontends: Vec::new(),
-        serving: built_in.clone().unwrap_or_else(|| select(&targets, |it| it.is_ready || it.is_draining)),
+        serving: built_in
+            .clone()
+            .unwrap_or_else(|| select(&targets, |it| it.is_ready || it.is_draining)),
         endpoints: built_in
             .or_else(|| hinted(&targets, &inputs.node.name, |endpoint| &endpoint.for_nodes))
             .or_else(|| hinted(&targets, inputs.zone, |endpoint| &endpoint.for_zones))
@@ -96,8 +119,14 @@ fn built_in_endpoints(
     family: Family,
 ) -> Option<BTreeSet<SocketAddr>> {
     let of_family = |at: &SocketAddr| Family::of(at.ip()) == family;
-    let agent =
-        |port| inputs.node.server_addresses().into_iter().map(move |ip| SocketAddr::new(ip, port)).filter(of_family);
+    let agent = |port| {
+        inputs
+            .node
+            .server_addresses()
+            .into_iter()
+            .map(move |ip| SocketAddr::new(ip, port))
+            .filter(of_family)
+    };
     if *name == Name::api_service() {
         let mut masters = &inputs.cluster.masters() - inputs.unreachable_masters;
         masters.retain(of_family);
@@ -107,9 +136,16 @@ fn built_in_endpoints(
 }
 
 /// The ready endpoints that are meant for a node or a zone, if there is one and all ready endpoints have such hints.
-fn hinted(targets: &[Target<'_>], place: &str, hints: fn(&Endpoint) -> &[Text]) -> Option<BTreeSet<SocketAddr>> {
-    let all_have_hints = targets.iter().all(|(_, endpoint)| !endpoint.is_ready || !hints(endpoint).is_empty());
-    let near = select(targets, |endpoint| endpoint.is_ready && hints(endpoint).iter().any(|hint| hint == place));
+fn hinted(
+    targets: &[Target<'_>],
+    place: &str,
+    hints: fn(&Endpoint) -> &[Text],
+) -> Option<BTreeSet<SocketAddr>> {
+    let all_have_hints =
+        targets.iter().all(|(_, endpoint)| !endpoint.is_ready || !hints(endpoint).is_empty());
+    let near = select(targets, |endpoint| {
+        endpoint.is_ready && hints(endpoint).iter().any(|hint| hint == place)
+    });
     (all_have_hints && !near.is_empty()).then_some(near)
 }
 
@@ -120,7 +156,11 @@ fn usable(targets: &[Target<'_>]) -> BTreeSet<SocketAddr> {
 }
 
 fn select(targets: &[Target<'_>], is_wanted: impl Fn(&Endpoint) -> bool) -> BTreeSet<SocketAddr> {
-    targets.iter().filter(|(_, endpoint)| is_wanted(endpoint)).map(|(address, _)| *address).collect()
+    targets
+        .iter()
+        .filter(|(_, endpoint)| is_wanted(endpoint))
+        .map(|(address, _)| *address)
+        .collect()
 }
 
 /// A load balancer on the node's external address serves on its internal one too: NAT delivers the packets there.
@@ -139,7 +179,9 @@ fn external_frontends(
     family: Family,
     [by_ip, by_port]: [&'static str; 2],
 ) -> Vec<Frontend> {
-    let at = |ip: &IpAddr| (Family::of(*ip) == family).then(|| Frontend::new(by_ip, Some(*ip), port.number));
+    let at = |ip: &IpAddr| {
+        (Family::of(*ip) == family).then(|| Frontend::new(by_ip, Some(*ip), port.number))
+    };
     let restricted = |frontend| Frontend { sources: service.source_ranges.clone(), ..frontend };
     let balancer_ips = balancer_ips(node, service);
     let balancers = balancer_ips.iter().filter_map(at).map(restricted);

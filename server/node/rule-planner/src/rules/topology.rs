@@ -35,7 +35,9 @@ pub(super) fn entries(inputs: &Inputs<'_>) -> Entries {
         }
     }
     let prepared = node.subnets.iter().flat_map(|subnet| subnet.hosts().take(PREPARED_ADDRESSES));
-    for address in inputs.attachments.iter().flat_map(|it| it.addresses.iter().copied()).chain(prepared) {
+    for address in
+        inputs.attachments.iter().flat_map(|it| it.addresses.iter().copied()).chain(prepared)
+    {
         entries.member(Family::of(address), "hairpin", format_args!("{address} . {address}"));
     }
     entries
@@ -55,14 +57,21 @@ pub(super) fn outermost(mut ranges: Vec<IpNet>) -> Vec<IpNet> {
 }
 
 pub(super) fn host_ports(inputs: &Inputs<'_>) -> Vec<Group> {
-    let ports = inputs.attachments.iter().flat_map(|it| it.host_ports.iter().map(move |port| (port, &it.addresses)));
-    ports.flat_map(|(port, addresses)| addresses.iter().filter_map(move |pod| host_port(port, *pod))).collect()
+    let ports = inputs
+        .attachments
+        .iter()
+        .flat_map(|it| it.host_ports.iter().map(move |port| (port, &it.addresses)));
+    ports
+        .flat_map(|(port, addresses)| addresses.iter().filter_map(move |pod| host_port(port, *pod)))
+        .collect()
 }
 
 fn host_port(port: &HostPort, pod: IpAddr) -> Option<Group> {
     let frontend = match port.address {
         Some(address) if Family::of(address) != Family::of(pod) => return None,
-        Some(address) if !address.is_unspecified() => Frontend::new("host-ips", Some(address), port.port),
+        Some(address) if !address.is_unspecified() => {
+            Frontend::new("host-ips", Some(address), port.port)
+        }
         _ => Frontend::new("host-ports", None, port.port),
     };
     let endpoints = BTreeSet::from([SocketAddr::new(pod, port.container_port)]);

@@ -2,7 +2,9 @@
 
 use api_json::{Value, json};
 use server_rule_planner::dns::{self, Record};
-use server_rule_planner::{Attachment, Dataplane, HostPort, Name, Protocol, Resource, next_address};
+use server_rule_planner::{
+    Attachment, Dataplane, HostPort, Name, Protocol, Resource, next_address,
+};
 
 use crate::fates;
 use crate::kernel::{Fate, Kernel, Packet};
@@ -10,7 +12,8 @@ use crate::world::{is_local, new_dataplane};
 
 fn serve(dataplane: &mut Dataplane, name: &str, mut spec: Value, addresses: &[&str]) {
     let metadata = json!({"namespace": "default", "name": name, "labels": {"kubernetes.io/service-name": name}});
-    let endpoint = |ip: &&str| json!({"addresses": [ip], "hostname": ip.ends_with(".2").then_some("first")});
+    let endpoint =
+        |ip: &&str| json!({"addresses": [ip], "hostname": ip.ends_with(".2").then_some("first")});
     spec["ports"] = json!([{"name": "http", "port": 80}]);
     dataplane.apply(Resource::Services, &json!({"metadata": metadata, "spec": spec}));
     let endpoints: Vec<_> = addresses.iter().map(endpoint).collect();
@@ -23,7 +26,9 @@ fn from_pod(to: &str) -> Packet {
 }
 
 fn destinations(fates: impl IntoIterator<Item = Fate>) -> Vec<String> {
-    let shown = |fate| if let Fate::Delivered { to, .. } = fate { to.to_string() } else { format!("{fate:?}") };
+    let shown = |fate| {
+        if let Fate::Delivered { to, .. } = fate { to.to_string() } else { format!("{fate:?}") }
+    };
     fates.into_iter().map(shown).collect()
 }
 
@@ -35,7 +40,8 @@ fn programmed() -> (Dataplane, Kernel) {
 
 #[test]
 fn one_endpoint_of_many_changes_its_own_elements() {
-    let (mut dataplane, addresses) = (programmed().0, Vec::from_iter((0..=200).map(|host| format!("10.0.2.{host}"))));
+    let (mut dataplane, addresses) =
+        (programmed().0, Vec::from_iter((0..=200).map(|host| format!("10.0.2.{host}"))));
     let mut elements_written = |addresses: &[String]| {
         let addresses: Vec<_> = addresses.iter().map(String::as_str).collect();
         serve(&mut dataplane, "web", json!({"clusterIPs": ["10.0.4.1"]}), &addresses);
@@ -44,19 +50,29 @@ fn one_endpoint_of_many_changes_its_own_elements() {
     assert_eq!(elements_written(&addresses[..200]), 402);
     assert_eq!(elements_written(&addresses[..200]), 0);
     assert_eq!(elements_written(&addresses[1..]), 2, "an endpoint, and its slot");
-    assert_eq!(elements_written(&addresses[2..]), 2, "the slot that became free, and the group's size");
+    assert_eq!(
+        elements_written(&addresses[2..]),
+        2,
+        "the slot that became free, and the group's size"
+    );
 }
 
 #[test]
 fn a_client_keeps_its_endpoint_while_that_exists() {
     let (mut dataplane, mut kernel) = programmed();
     let spec = json!({"clusterIPs": ["10.0.4.1"], "sessionAffinityConfig": {"clientIP": {"timeoutSeconds": 60}}});
-    let steps: [&[&str]; 4] =
-        [&["10.0.2.3"], &["10.0.2.3", "10.0.2.2", "10.0.2.4"], &["10.0.2.4"], &["10.0.2.4", "10.0.2.3"]];
+    let steps: [&[&str]; 4] = [
+        &["10.0.2.3"],
+        &["10.0.2.3", "10.0.2.2", "10.0.2.4"],
+        &["10.0.2.4"],
+        &["10.0.2.4", "10.0.2.3"],
+    ];
     for addresses in steps {
         serve(&mut dataplane, "web", spec.clone(), addresses);
         kernel.run(&dataplane.increment());
-        let reached = destinations((0..3).map(|random| kernel.route(from_pod("10.0.4.1:80"), is_local, random)));
+        let reached = destinations(
+            (0..3).map(|random| kernel.route(from_pod("10.0.4.1:80"), is_local, random)),
+        );
         assert_eq!(reached, vec![format!("{}:8080", addresses[0]); 3]);
     }
 }
@@ -73,8 +89,11 @@ fn an_endpoint_is_retired_only_for_the_service_that_lost_it() {
         serve(&mut dataplane, name, json!({"clusterIPs": [ip]}), addresses);
         dataplane.increment();
     }
-    let retired: Vec<_> =
-        dataplane.take_retired().iter().map(|it| format!("{} {}", it.frontend, it.endpoint)).collect();
+    let retired: Vec<_> = dataplane
+        .take_retired()
+        .iter()
+        .map(|it| format!("{} {}", it.frontend, it.endpoint))
+        .collect();
     assert_eq!(retired, ["10.0.4.1:80 10.0.2.3:8080"]);
 }
 
@@ -88,7 +107,9 @@ fn the_api_service_leads_to_living_masters_or_the_relay() {
         &["10.0.3.8", "10.0.3.9", "127.0.0.1", "m1"],
     );
     for (dead, expected) in [(1, "10.0.3.9:8080"), (2, "10.0.1.1:10443")] {
-        dataplane.set_unreachable_masters(dataplane.cluster().masters().into_iter().take(dead).collect());
+        dataplane.set_unreachable_masters(
+            dataplane.cluster().masters().into_iter().take(dead).collect(),
+        );
         kernel.run(&dataplane.increment());
         assert_eq!(destinations(fates(&mut kernel, from_pod("10.0.4.1:80"))), [expected]);
     }
@@ -115,11 +136,20 @@ fn a_pod_is_isolated_until_its_labels_are_known() {
 #[test]
 fn a_host_port_goes_before_a_service_on_the_nodes_address() {
     let (mut dataplane, mut kernel) = programmed();
-    serve(&mut dataplane, "web", json!({"clusterIPs": ["10.0.4.1"], "externalIPs": ["10.0.3.1"]}), &["10.0.2.9"]);
+    serve(
+        &mut dataplane,
+        "web",
+        json!({"clusterIPs": ["10.0.4.1"], "externalIPs": ["10.0.3.1"]}),
+        &["10.0.2.9"],
+    );
     let port = HostPort { address: None, protocol: Protocol::Tcp, port: 80, container_port: 81 };
     for (host_ports, expected) in [(vec![port], "10.0.1.7:81"), (vec![], "10.0.2.9:8080")] {
         let addresses = vec![[10, 0, 1, 7].into()];
-        dataplane.set_attachments(vec![Attachment { pod: Name::new("a", "p"), addresses, host_ports }]);
+        dataplane.set_attachments(vec![Attachment {
+            pod: Name::new("a", "p"),
+            addresses,
+            host_ports,
+        }]);
         kernel.run(&dataplane.increment());
         assert_eq!(destinations(fates(&mut kernel, from_pod("10.0.3.1:80"))), [expected]);
     }
@@ -131,24 +161,31 @@ fn a_headless_slice_counts_for_dns_with_its_own_ports_and_not_for_the_proxy() {
     serve(&mut dataplane, "web", json!({"clusterIPs": ["10.0.4.1"]}), &["10.0.2.3"]);
     serve(&mut dataplane, "db", json!({"clusterIPs": ["None"]}), &[]);
     for service in ["web", "db"] {
-        let labels = json!({"kubernetes.io/service-name": service, "service.kubernetes.io/headless": ""});
-        let metadata = json!({"namespace": "default", "name": format!("{service}-more"), "labels": labels});
+        let labels =
+            json!({"kubernetes.io/service-name": service, "service.kubernetes.io/headless": ""});
+        let metadata =
+            json!({"namespace": "default", "name": format!("{service}-more"), "labels": labels});
         let ports = json!([{"name": "http", "port": 81}, {"name": "unlisted", "port": 82}]);
         let slice = json!({"metadata": metadata, "ports": ports, "endpoints": [{"addresses": ["10.0.2.4"]}]});
         dataplane.apply(Resource::EndpointSlices, &slice);
     }
     kernel.run(&dataplane.increment());
-    let reached = destinations((0..3).map(|random| kernel.route(from_pod("10.0.4.1:80"), is_local, random)));
+    let reached =
+        destinations((0..3).map(|random| kernel.route(from_pod("10.0.4.1:80"), is_local, random)));
     assert_eq!(reached, ["10.0.2.3:8080"; 3]);
     let expected = [Record::Service(82, "10-0-2-4.db.default.svc".into())];
-    assert_eq!(dns::lookup(dataplane.cluster(), "_unlisted._tcp.db.default.svc"), Some(expected.into()));
+    assert_eq!(
+        dns::lookup(dataplane.cluster(), "_unlisted._tcp.db.default.svc"),
+        Some(expected.into())
+    );
 }
 
 #[test]
 fn addresses_go_round_the_subnet() {
     let (subnet, mut cursor) = ("10.0.1.0/29".parse().unwrap(), 0);
-    let given =
-        [(); 5].map(|()| next_address(subnet, &mut cursor, |ip| ip.to_string() == "10.0.1.3").unwrap().to_string());
+    let given = [(); 5].map(|()| {
+        next_address(subnet, &mut cursor, |ip| ip.to_string() == "10.0.1.3").unwrap().to_string()
+    });
     assert_eq!(given, ["10.0.1.2", "10.0.1.4", "10.0.1.5", "10.0.1.6", "10.0.1.2"]);
     assert_eq!(next_address(subnet, &mut cursor, |_| true), None);
 }
@@ -159,10 +196,17 @@ fn names_resolve_as_the_specification_says() {
     serve(&mut dataplane, "web", json!({"clusterIPs": ["10.0.4.1", "fd00::401"]}), &["10.0.2.9"]);
     serve(&mut dataplane, "db", json!({"clusterIPs": ["None"]}), &["10.0.2.2"]);
     serve(&mut dataplane, "empty", json!({"clusterIPs": ["None"]}), &[]);
-    serve(&mut dataplane, "away", json!({"type": "ExternalName", "externalName": "a.example."}), &[]);
+    serve(
+        &mut dataplane,
+        "away",
+        json!({"type": "ExternalName", "externalName": "a.example."}),
+        &[],
+    );
     let ip = |text: &str| Record::Address(text.parse().unwrap());
-    let (web, db) =
-        (Record::Service(80, "web.default.svc".into()), Record::Service(8080, "first.db.default.svc".into()));
+    let (web, db) = (
+        Record::Service(80, "web.default.svc".into()),
+        Record::Service(8080, "first.db.default.svc".into()),
+    );
     let forward = [
         ("web.default.svc", Some(vec![ip("10.0.4.1"), ip("fd00::401"), web.clone()])),
         ("_http._tcp.web.default.svc", Some(vec![web])),
@@ -179,18 +223,27 @@ fn names_resolve_as_the_specification_says() {
     for (name, expected) in forward {
         assert_eq!(dns::lookup(dataplane.cluster(), name).map(Vec::from_iter), expected, "{name}");
     }
-    for (address, name) in
-        [("fd00::401", Some("web.default.svc")), ("10.0.2.2", Some("first.db.default.svc")), ("192.0.2.1", None)]
-    {
+    for (address, name) in [
+        ("fd00::401", Some("web.default.svc")),
+        ("10.0.2.2", Some("first.db.default.svc")),
+        ("192.0.2.1", None),
+    ] {
         let expected = name.map(|name| [Record::Pointer(name.into())].into());
-        assert_eq!(dns::reverse(dataplane.cluster(), address.parse().unwrap()), expected, "{address}");
+        assert_eq!(
+            dns::reverse(dataplane.cluster(), address.parse().unwrap()),
+            expected,
+            "{address}"
+        );
     }
 }
 
 /// A node with so many pods, all isolated by one policy with these ingress rules. Returns its script.
 fn isolate(dataplane: &mut Dataplane, pods: u8, ingress: &Value) -> String {
     let spec = json!({"podSelector": {}, "policyTypes": ["Ingress"], "ingress": ingress});
-    dataplane.apply(Resource::NetworkPolicies, &json!({"metadata": {"namespace": "a", "name": "p"}, "spec": spec}));
+    dataplane.apply(
+        Resource::NetworkPolicies,
+        &json!({"metadata": {"namespace": "a", "name": "p"}, "spec": spec}),
+    );
     let attach = |host: u8| {
         dataplane.apply(
             Resource::Pods,
@@ -210,8 +263,9 @@ fn isolate(dataplane: &mut Dataplane, pods: u8, ingress: &Value) -> String {
 #[test]
 fn a_policy_costs_its_peers_plus_its_ports() {
     let (mut dataplane, mut kernel) = programmed();
-    let from: Value =
-        (0..1000).map(|n| json!({"ipBlock": {"cidr": format!("11.{}.{}.0/24", n / 256, n % 256)}})).collect();
+    let from: Value = (0..1000)
+        .map(|n| json!({"ipBlock": {"cidr": format!("11.{}.{}.0/24", n / 256, n % 256)}}))
+        .collect();
     let ports: Value = (1..=1000).map(|n| json!({"port": 2 * n})).collect();
     let script = isolate(&mut dataplane, 5, &json!([{"from": from, "ports": ports}]));
     assert_eq!((script.matches("add rule").count(), dataplane.take_problems().len()), (1001, 0));
@@ -228,12 +282,19 @@ fn an_oversized_service_is_set_aside_and_others_are_not() {
     let (mut dataplane, mut kernel) = programmed();
     serve(&mut dataplane, "web", json!({"clusterIPs": ["10.0.4.1"]}), &["10.0.2.3"]);
     let ports: Value = (1..=1000).map(|port| json!({"port": port})).collect();
-    let addresses: Value = (0..1000).map(|n| json!(format!("11.0.{}.{}", n / 256, n % 256))).collect();
+    let addresses: Value =
+        (0..1000).map(|n| json!(format!("11.0.{}.{}", n / 256, n % 256))).collect();
     let spec = json!({"clusterIPs": ["10.0.4.2"], "ports": ports, "externalIPs": addresses});
-    dataplane.apply(Resource::Services, &json!({"metadata": {"namespace": "a", "name": "huge"}, "spec": spec}));
+    dataplane.apply(
+        Resource::Services,
+        &json!({"metadata": {"namespace": "a", "name": "huge"}, "spec": spec}),
+    );
     kernel.run(&dataplane.increment());
-    let problems: Vec<_> =
-        dataplane.take_problems().into_iter().map(|one| (one.name.to_string(), one.reason)).collect();
+    let problems: Vec<_> = dataplane
+        .take_problems()
+        .into_iter()
+        .map(|one| (one.name.to_string(), one.reason))
+        .collect();
     assert_eq!(problems, [("a/huge".to_owned(), "TooManyRules")]);
     assert_eq!(destinations(fates(&mut kernel, from_pod("10.0.4.1:80"))), ["10.0.2.3:8080"]);
 }

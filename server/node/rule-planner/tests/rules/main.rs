@@ -32,7 +32,8 @@ fn fates(kernel: &mut Kernel, packet: Packet) -> BTreeSet<Fate> {
 fn packets_go_where_kubernetes_says() {
     let mut balanced = BTreeSet::new();
     for seed in 0..std::env::var("TRIREME_SEEDS").map_or(100, |count| count.parse().unwrap()) {
-        let (mut world, mut kernel, mut restarted) = (World::new(seed), Kernel::default(), Kernel::default());
+        let (mut world, mut kernel, mut restarted) =
+            (World::new(seed), Kernel::default(), Kernel::default());
         let mut dataplane = world.dataplane();
         kernel.run(&dataplane.reload());
         for step in 0..TRANSACTIONS {
@@ -46,22 +47,36 @@ fn packets_go_where_kubernetes_says() {
                     "seed {seed}, step {step}: {packet:?} in {:?}",
                     world.objects
                 );
-                balanced.extend((expected.len() > 1).then_some((packet.protocol, packet.source.is_ipv6())));
+                balanced.extend(
+                    (expected.len() > 1).then_some((packet.protocol, packet.source.is_ipv6())),
+                );
             }
         }
         restarted.run(&world.dataplane().reload());
-        assert_eq!(kernel.sizes(), restarted.sizes(), "seed {seed}: increments have left something behind");
+        assert_eq!(
+            kernel.sizes(),
+            restarted.sizes(),
+            "seed {seed}: increments have left something behind"
+        );
     }
     assert_eq!(balanced.len(), 6, "only {balanced:?} met several endpoints");
 }
 
 #[test]
 fn the_real_kernel_takes_every_transaction() {
-    if !Command::new("unshare").args(["--net", "nft", "list", "tables"]).output().is_ok_and(|it| it.status.success()) {
+    if !Command::new("unshare")
+        .args(["--net", "nft", "list", "tables"])
+        .output()
+        .is_ok_and(|it| it.status.success())
+    {
         return tests_skip::skip("needs nft, and root for a network namespace");
     }
     let each = r#"while read -rd '' script; do echo "$script" | nft -f - || exit; done"#;
-    let mut shell = Command::new("unshare").args(["--net", "bash", "-c", each]).stdin(Stdio::piped()).spawn().unwrap();
+    let mut shell = Command::new("unshare")
+        .args(["--net", "bash", "-c", each])
+        .stdin(Stdio::piped())
+        .spawn()
+        .unwrap();
     let mut scripts = Vec::new();
     for mut world in (0..5).map(World::new) {
         let mut dataplane = world.dataplane();

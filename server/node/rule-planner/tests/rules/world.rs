@@ -72,7 +72,9 @@ impl World {
         first.extend([1, 2].map(|number| (Resource::Nodes, world.node(number))));
         first.extend(["a", "b"].map(|name| (Resource::Namespaces, world.namespace(name))));
         first.extend(PODS.map(|at| (Resource::Pods, world.pod(at))));
-        world.objects.extend(first.into_iter().map(|(resource, object)| ((resource, Name::of(&object)), object)));
+        world.objects.extend(
+            first.into_iter().map(|(resource, object)| ((resource, Name::of(&object)), object)),
+        );
         world
     }
 
@@ -89,7 +91,9 @@ impl World {
             addresses: parse_all(ListOf::of(&pod["addresses"])),
             host_ports: Vec::new(),
         };
-        dataplane.set_attachments(self.all(Resource::Pods).filter(|pod| pod["nodeName"] == "n1").map(attach).collect());
+        dataplane.set_attachments(
+            self.all(Resource::Pods).filter(|pod| pod["nodeName"] == "n1").map(attach).collect(),
+        );
         dataplane
     }
 
@@ -108,7 +112,9 @@ impl World {
         self.objects.remove(&(resource, name.clone()));
         self.objects.extend((!is_deleted).then(|| ((resource, name.clone()), object.clone())));
         match (self.chance(10), is_deleted) {
-            (true, _) => dataplane.replace(resource, &self.all(resource).cloned().collect::<Vec<_>>()),
+            (true, _) => {
+                dataplane.replace(resource, &self.all(resource).cloned().collect::<Vec<_>>())
+            }
             (_, true) => dataplane.delete(resource, name),
             _ => dataplane.apply(resource, &object),
         }
@@ -116,10 +122,23 @@ impl World {
 
     pub fn packet(&mut self) -> Packet {
         let (is_v6, pod, service) = (self.chance(25), self.pick(PODS), self.pick([1, 2]));
-        let source = self.pick([(1, 2), (1, 3), (2, 2), (2, 3), (MACHINES, 1), (OUTSIDE, 100), (OUTSIDE, 200)]);
+        let source = self.pick([
+            (1, 2),
+            (1, 3),
+            (2, 2),
+            (2, 3),
+            (MACHINES, 1),
+            (OUTSIDE, 100),
+            (OUTSIDE, 200),
+        ]);
         let node_port = ((MACHINES, 1), 30_000 + u16::from(service));
-        let frontends = [((SERVICES, service), 80), ((OUTSIDE, service), 80), ((OUTSIDE, 9), 80), node_port];
-        let (to, port) = if self.chance(65) { self.pick(frontends) } else { (pod, self.pick([8080, 8081, 8082])) };
+        let frontends =
+            [((SERVICES, service), 80), ((OUTSIDE, service), 80), ((OUTSIDE, 9), 80), node_port];
+        let (to, port) = if self.chance(65) {
+            self.pick(frontends)
+        } else {
+            (pod, self.pick([8080, 8081, 8082]))
+        };
         let destination = SocketAddr::new(address(is_v6, to), port);
         Packet { source: address(is_v6, source), destination, protocol: self.pick(PROTOCOLS) }
     }
@@ -145,7 +164,8 @@ impl World {
 
     fn service(&mut self) -> Value {
         let (number, families) = (self.pick([1, 2]), self.pick([0..1, 0..2, 0..2, 1..2]));
-        let ingress = both((OUTSIDE, number)).map(|ip| json!({"ip": ip, "ipMode": self.pick(["VIP", "VIP", "Proxy"])}));
+        let ingress = both((OUTSIDE, number))
+            .map(|ip| json!({"ip": ip, "ipMode": self.pick(["VIP", "VIP", "Proxy"])}));
         let spec = json!({
             "clusterIPs": both((SERVICES, number))[families].to_vec(),
             "externalIPs": self.chance(50).then(|| both(self.pick([(OUTSIDE, 9), (OUTSIDE, 9), (SERVICES, 2)]))),
@@ -161,11 +181,16 @@ impl World {
 
     fn ports(&mut self, port: u16, node_port: u16) -> Vec<Value> {
         let protocols = ["TCP", "UDP", "SCTP"].into_iter().filter(|_| self.chance(85));
-        protocols.map(|name| json!({"name": name, "protocol": name, "port": port, "nodePort": node_port})).collect()
+        protocols
+            .map(
+                |name| json!({"name": name, "protocol": name, "port": port, "nodePort": node_port}),
+            )
+            .collect()
     }
 
     fn slice(&mut self) -> Value {
-        let (is_v6, port, percent_hinted) = (self.chance(25), self.pick([8080, 8081]), self.pick([0, 90, 100]));
+        let (is_v6, port, percent_hinted) =
+            (self.chance(25), self.pick([8080, 8081]), self.pick([0, 90, 100]));
         let endpoints = self.several(5, |world| {
             let (at, is_serving, is_terminating) = (world.pick(PODS), world.chance(80), world.chance(30));
             let mut hint = |places| world.chance(percent_hinted).then(|| json!([{"name": world.pick::<&str, 2>(places)}]));
@@ -194,8 +219,10 @@ impl World {
         let (pods, namespaces, family, network) =
             (self.selector(), self.selector(), self.pick([0, 0, 1]), self.pick([2, OUTSIDE]));
         let except = self.pick([vec![(network, 7)], vec![(network, 7), (1, 2), (1, 1)]]);
-        let except: Vec<_> =
-            except.into_iter().map(|(network, bits)| ranges((network, 0), bits)[family].clone()).collect();
+        let except: Vec<_> = except
+            .into_iter()
+            .map(|(network, bits)| ranges((network, 0), bits)[family].clone())
+            .collect();
         self.pick([
             json!({"podSelector": pods}),
             json!({"namespaceSelector": namespaces}),
@@ -206,8 +233,13 @@ impl World {
 
     fn port(&mut self) -> Value {
         let range = json!({"port": 8080, "endPort": 8081});
-        let mut port =
-            self.pick([json!({}), json!({"port": 8081}), json!({"port": "web"}), json!({"port": 79}), range]);
+        let mut port = self.pick([
+            json!({}),
+            json!({"port": 8081}),
+            json!({"port": "web"}),
+            json!({"port": 79}),
+            range,
+        ]);
         port["protocol"] = self.pick(PROTOCOLS).to_uppercase().into();
         port
     }

@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 use api_types::View;
 use api_types::core::{Pod, PodStatus, RestartPolicy};
 use server_pod_planner::spec::containers::{self, Container, Role};
-use server_pod_planner::sync::{self, Action, Failure, Instance, Kill, Observed, Sandbox, State, Target, report};
+use server_pod_planner::sync::{
+    self, Action, Failure, Instance, Kill, Observed, Sandbox, State, Target, report,
+};
 
 use crate::behaviour::PodScript;
 use crate::manifest::{exit_code, is_missing};
@@ -70,9 +72,13 @@ impl Runtime {
         let pod = self.pod.clone();
         for container in containers::all(&pod) {
             let Some(entry) = container.status(status) else { continue };
-            let attempt = entry.restart_count().and_then(|count| u32::try_from(count).ok()).unwrap_or(0);
-            let last_attempt = attempt.checked_sub(u32::from(!entry.state().waiting().is_present()));
-            for (state, attempt) in [(entry.last_state(), last_attempt), (entry.state(), Some(attempt))] {
+            let attempt =
+                entry.restart_count().and_then(|count| u32::try_from(count).ok()).unwrap_or(0);
+            let last_attempt =
+                attempt.checked_sub(u32::from(!entry.state().waiting().is_present()));
+            for (state, attempt) in
+                [(entry.last_state(), last_attempt), (entry.state(), Some(attempt))]
+            {
                 let Some(attempt) = attempt else { continue };
                 let mut instance = self.instance(container, attempt, entry.image());
                 if let Some(running) = state.running().present() {
@@ -80,7 +86,8 @@ impl Runtime {
                     instance.health.ready = entry.ready() == Some(true);
                     self.schedule_run(container, &instance.id, now.instant);
                 } else if let Some(ended) = state.terminated().present() {
-                    let code = ended.exit_code().and_then(|code| code.try_into().ok()).unwrap_or(KILLED);
+                    let code =
+                        ended.exit_code().and_then(|code| code.try_into().ok()).unwrap_or(KILLED);
                     start(&mut instance, ended.started_at().us().unwrap_or(now.us));
                     exit(&mut instance, code, ended.finished_at().us().unwrap_or(now.us));
                 } else {
@@ -114,8 +121,13 @@ impl Runtime {
 
     /// The node's part of the pod's status.
     pub fn status(&self, host_ip: &str, now_us: i64) -> PodStatus {
-        let context =
-            report::Context { previous: self.pod.status(), host_ip, runtime: NAME, resize_pending: None, now_us };
+        let context = report::Context {
+            previous: self.pod.status(),
+            host_ip,
+            runtime: NAME,
+            resize_pending: None,
+            now_us,
+        };
         report::status(&self.pod, &self.observed, context)
     }
 
@@ -130,8 +142,15 @@ impl Runtime {
             let plan = sync::step(&self.pod, &self.observed, now.us);
             if plan.actions.is_empty() {
                 self.timers.shrink_to_fit();
-                let wait_us = plan.again_at_us.into_iter().chain(deadline_us).min().map(|at_us| at_us - now.us);
-                let again_at = wait_us.and_then(|us| now.instant.checked_add(Duration::from_micros(us.unsigned_abs())));
+                let wait_us = plan
+                    .again_at_us
+                    .into_iter()
+                    .chain(deadline_us)
+                    .min()
+                    .map(|at_us| at_us - now.us);
+                let again_at = wait_us.and_then(|us| {
+                    now.instant.checked_add(Duration::from_micros(us.unsigned_abs()))
+                });
                 return again_at.into_iter().chain(self.timers.first().map(|timer| timer.at)).min();
             }
             plan.actions.into_iter().for_each(|action| self.execute(action, now));
@@ -149,22 +168,28 @@ impl Runtime {
             return None;
         }
         if !sync::is_ending(&self.pod, &self.observed) {
-            let start_us =
-                *self.accepted_us.get_or_insert_with(|| self.pod.status().start_time().us().unwrap_or(now.us));
+            let start_us = *self
+                .accepted_us
+                .get_or_insert_with(|| self.pod.status().start_time().us().unwrap_or(now.us));
             match sync::active_deadline_us(&self.pod, start_us) {
-                Some(at_us) if at_us <= now.us => self.observed.kill = Some(Kill::deadline_exceeded()),
+                Some(at_us) if at_us <= now.us => {
+                    self.observed.kill = Some(Kill::deadline_exceeded())
+                }
                 deadline_us => return deadline_us,
             }
         }
         let grace = Duration::from_secs(sync::grace_s(&self.pod, &self.observed).unsigned_abs());
         // The stop delay is that of a deleted pod as a whole, however many sidecars stop one after another.
         let delay = if self.is_deleted() { self.script.stop.min(grace) } else { Duration::ZERO };
-        let is_killed = self.observed.kill.is_some() || (self.is_deleted() && self.script.stop > grace);
-        let (at, code) = (now.instant + delay, if is_killed { KILLED } else { self.code_after_sigterm() });
+        let is_killed =
+            self.observed.kill.is_some() || (self.is_deleted() && self.script.stop > grace);
+        let (at, code) =
+            (now.instant + delay, if is_killed { KILLED } else { self.code_after_sigterm() });
         (self.end, self.observed.ending_since_us) = (Some((at, code)), Some(now.us));
         self.timers.clear();
         self.observed.busy.clear();
-        let starting = self.observed.instances.iter().filter(|instance| instance.state == State::Created);
+        let starting =
+            self.observed.instances.iter().filter(|instance| instance.state == State::Created);
         for id in starting.map(|instance| instance.id.clone()).collect::<Vec<_>>() {
             self.stop(id, at, code, now);
         }
@@ -187,7 +212,8 @@ impl Runtime {
             Action::Stop { id, replace, .. } => {
                 self.observed.replaced.extend(replace.then(|| id.clone()));
                 let delay = if replace { IMAGE_CHANGE } else { self.script.stop };
-                let (at, code) = self.end.unwrap_or((now.instant + delay, self.code_after_sigterm()));
+                let (at, code) =
+                    self.end.unwrap_or((now.instant + delay, self.code_after_sigterm()));
                 self.stop(id, at, code, now);
             }
             Action::Remove(id) => self.observed.instances.retain(|instance| instance.id != id),
@@ -196,7 +222,9 @@ impl Runtime {
             | Action::RunSandbox { .. }
             | Action::RemoveSandbox(_)
             | Action::PreStop(_)
-            | Action::Resize(_) => unreachable!("a simulated pod has its sandbox, and neither hooks nor resources"),
+            | Action::Resize(_) => {
+                unreachable!("a simulated pod has its sandbox, and neither hooks nor resources")
+            }
         }
     }
 
@@ -205,11 +233,17 @@ impl Runtime {
         let image = container.spec.image();
         if container.role == Role::App && is_missing(image) {
             let message = format!("Back-off pulling image {image:?}");
-            let failure = Failure { reason: "ImagePullBackOff", message, at_us: now.us, backoff_us: PULL_BACKOFF_US };
+            let failure = Failure {
+                reason: "ImagePullBackOff",
+                message,
+                at_us: now.us,
+                backoff_us: PULL_BACKOFF_US,
+            };
             self.observed.failures.insert(Target::Container(container.name.to_owned()), failure);
             return;
         }
-        let (instance, start_at) = (self.instance(container, attempt, image), now.instant + self.script.start);
+        let (instance, start_at) =
+            (self.instance(container, attempt, image), now.instant + self.script.start);
         // The planner leaves a busy instance alone, and starts the next container meanwhile.
         self.observed.busy.insert(Target::Id(instance.id.clone()));
         self.schedule(start_at, &instance.id, Event::Started);
@@ -242,7 +276,9 @@ impl Runtime {
         }
         self.schedule(start_at + self.script.ready, id, Event::Ready);
         let by_command = exit_code(container.spec).map(|code| (Duration::ZERO, code));
-        if let Some((runs_for, code)) = self.script.exit.or(by_command.filter(|_| container.role == Role::App)) {
+        if let Some((runs_for, code)) =
+            self.script.exit.or(by_command.filter(|_| container.role == Role::App))
+        {
             self.schedule(start_at + runs_for, id, Event::Exited(code));
         }
     }
@@ -262,7 +298,9 @@ impl Runtime {
 
     fn fire(&mut self, id: &str, event: Event, now_us: i64) {
         let mut instances = self.observed.instances.iter_mut();
-        let Some(instance) = instances.find(|instance| instance.id == id && instance.state != State::Exited) else {
+        let Some(instance) =
+            instances.find(|instance| instance.id == id && instance.state != State::Exited)
+        else {
             return;
         };
         match event {

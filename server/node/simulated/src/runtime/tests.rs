@@ -19,8 +19,10 @@ struct World {
 
 impl World {
     fn new(annotations: &[(&str, &str)], spec: Value) -> Self {
-        let annotations: Value =
-            annotations.iter().map(|(key, value)| (format!("simulated.trireme.io/{key}"), json!(value))).collect();
+        let annotations: Value = annotations
+            .iter()
+            .map(|(key, value)| (format!("simulated.trireme.io/{key}"), json!(value)))
+            .collect();
         Self::of(json!({"metadata": {"uid": "u", "annotations": annotations}, "spec": spec}))
     }
 
@@ -64,14 +66,20 @@ impl World {
 fn described(status: &Value) -> String {
     let container = |entry: &Value| {
         let state = match &entry["state"] {
-            state if state["running"].is_object() => if entry["ready"] == true { "ready" } else { "up" }.to_owned(),
-            state if state["waiting"].is_object() => state["waiting"]["reason"].as_str().unwrap().to_owned(),
+            state if state["running"].is_object() => {
+                if entry["ready"] == true { "ready" } else { "up" }.to_owned()
+            }
+            state if state["waiting"].is_object() => {
+                state["waiting"]["reason"].as_str().unwrap().to_owned()
+            }
             state => format!("exit{}", state["terminated"]["exitCode"]),
         };
         format!(" {state}/{}", entry["restartCount"])
     };
-    let entries =
-        ["initContainerStatuses", "containerStatuses"].into_iter().flat_map(|list| status[list].as_array()).flatten();
+    let entries = ["initContainerStatuses", "containerStatuses"]
+        .into_iter()
+        .flat_map(|list| status[list].as_array())
+        .flatten();
     status["phase"].as_str().unwrap().to_owned() + &entries.map(container).collect::<String>()
 }
 
@@ -85,8 +93,12 @@ fn containers_start_together_and_report_twice() {
         json!({"name": name, "image": "i", "resources": {"limits": {"cpu": "1"}}, "lifecycle": {"preStop": {}},
             "readinessProbe": {}, "volumeMounts": [{"name": "v"}]})
     };
-    let mut world = World::new(&[], json!({"restartPolicy": "Always", "containers": [full("a"), full("b")]}));
-    assert_eq!(world.run(60_000), ["0 Pending ContainerCreating/0 ContainerCreating/0", "20 Running ready/0 ready/0"]);
+    let mut world =
+        World::new(&[], json!({"restartPolicy": "Always", "containers": [full("a"), full("b")]}));
+    assert_eq!(
+        world.run(60_000),
+        ["0 Pending ContainerCreating/0 ContainerCreating/0", "20 Running ready/0 ready/0"]
+    );
     let status = &world.pod["status"];
     assert_eq!(status["podIP"], "10.0.0.2");
     assert_eq!(status["containerStatuses"][0]["containerID"], "simulated://u/a/0");
@@ -97,11 +109,24 @@ fn containers_start_together_and_report_twice() {
 
 #[test]
 fn annotations_set_the_times_and_the_exit_code() {
-    let annotations = [("start-delay-ms", "5"), ("ready-delay-ms", "10"), ("run-for-ms", "100"), ("exit-code", "3")];
+    let annotations = [
+        ("start-delay-ms", "5"),
+        ("ready-delay-ms", "10"),
+        ("run-for-ms", "100"),
+        ("exit-code", "3"),
+    ];
     let mut world = World::new(&annotations, spec("Never"));
-    let expected = ["0 Pending ContainerCreating/0", "5 Running up/0", "15 Running ready/0", "105 Failed exit3/0"];
+    let expected = [
+        "0 Pending ContainerCreating/0",
+        "5 Running up/0",
+        "15 Running ready/0",
+        "105 Failed exit3/0",
+    ];
     assert_eq!(world.run(1000), expected);
-    assert_eq!(world.written.conditions().status_of("PodReadyToStartContainers"), Some(false.into()));
+    assert_eq!(
+        world.written.conditions().status_of("PodReadyToStartContainers"),
+        Some(false.into())
+    );
     assert_eq!(world.pod["status"]["podIP"], "10.0.0.2");
 }
 
@@ -150,8 +175,10 @@ fn a_crashing_container_backs_off() {
 
 #[test]
 fn a_missing_image_waits_until_it_is_replaced() {
-    let mut world =
-        World::new(&[], json!({"restartPolicy": "Always", "containers": [{"name": "a", "image": "i:404"}]}));
+    let mut world = World::new(
+        &[],
+        json!({"restartPolicy": "Always", "containers": [{"name": "a", "image": "i:404"}]}),
+    );
     assert_eq!(world.run(1_000_000), ["0 Pending ImagePullBackOff/0"]);
     world.pod["spec"]["containers"][0]["image"] = "i:1".into();
     assert_eq!(world.run(1000), ["1000000 Pending ContainerCreating/0", "1000020 Running ready/0"]);
@@ -205,7 +232,8 @@ fn containers_outlive_the_process() {
 
 #[test]
 fn a_pod_with_more_containers_than_plans_starts() {
-    let containers: Value = (0..PLANS_MAX + 2).map(|index| json!({"name": format!("c{index}")})).collect();
+    let containers: Value =
+        (0..PLANS_MAX + 2).map(|index| json!({"name": format!("c{index}")})).collect();
     let writes = World::new(&[], json!({"containers": containers})).run(1000);
     assert_eq!(writes[1..], [format!("20 Running{}", " ready/0".repeat(PLANS_MAX + 2))]);
 }

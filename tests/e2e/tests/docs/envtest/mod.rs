@@ -61,15 +61,20 @@ impl Host {
         let printed = ok(&["envtest", at("assets").to_str().expect("UTF-8")]);
         assert_eq!(PathBuf::from(printed.trim()), at("assets").canonicalize().expect("made"));
         // Servers and clients have different CAs, and the servers' is not among the files of the flags.
-        for (authority, leaf) in [("serving-ca", "apiserver"), ("sa-ca", "sa-signer"), ("client-cert-auth-ca", "admin")]
+        for (authority, leaf) in
+            [("serving-ca", "apiserver"), ("sa-ca", "sa-signer"), ("client-cert-auth-ca", "admin")]
         {
-            let (mut ca, ca_key) = (CertificateParams::default(), KeyPair::generate().expect("a key"));
+            let (mut ca, ca_key) =
+                (CertificateParams::default(), KeyPair::generate().expect("a key"));
             ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
             ca.distinguished_name.push(DnType::CommonName, authority);
             let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
             params.distinguished_name.push(DnType::CommonName, leaf);
             params.distinguished_name.push(DnType::OrganizationName, "system:masters");
-            let (key, ca_pem) = (KeyPair::generate().expect("a key"), ca.self_signed(&ca_key).expect("signed").pem());
+            let (key, ca_pem) = (
+                KeyPair::generate().expect("a key"),
+                ca.self_signed(&ca_key).expect("signed").pem(),
+            );
             let certificate = params.signed_by(&key, &Issuer::new(ca, ca_key)).expect("signed");
             for (name, text) in [
                 (format!("{authority}.crt"), ca_pem),
@@ -82,10 +87,15 @@ impl Host {
         for (name, flag, is_listed) in
             [("etcd", "--unsafe-no-fsync", true), ("kube-apiserver", "--insecure-port", false)]
         {
-            let help = Command::new(at("assets").join(name)).arg("--help").output().expect("it runs");
+            let help =
+                Command::new(at("assets").join(name)).arg("--help").output().expect("it runs");
             assert!(help.status.success(), "{name}");
             let text = String::from_utf8_lossy(&help.stdout).into_owned();
-            assert_eq!(text.lines().any(|line| line.trim_start().starts_with(flag)), is_listed, "{name}");
+            assert_eq!(
+                text.lines().any(|line| line.trim_start().starts_with(flag)),
+                is_listed,
+                "{name}"
+            );
         }
         let port = ports.base();
         let etcd = Command::new(at("assets/etcd"))
@@ -97,11 +107,15 @@ impl Host {
             .spawn();
         let etcd = Process(etcd.expect("it runs"));
         let health = || {
-            let (mut socket, mut answer) = (TcpStream::connect(("127.0.0.1", port))?, String::new());
+            let (mut socket, mut answer) =
+                (TcpStream::connect(("127.0.0.1", port))?, String::new());
             socket.write_all(b"GET /health HTTP/1.1\r\nhost: etcd\r\nconnection: close\r\n\r\n")?;
             socket.read_to_string(&mut answer).map(|_| answer)
         };
-        until("etcd is healthy", async || health().is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))).await;
+        until("etcd is healthy", async || {
+            health().is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))
+        })
+        .await;
         Self { _etcd: etcd, folder, ports }
     }
 
@@ -132,13 +146,19 @@ impl Host {
         let address = SocketAddr::from(([127, 0, 0, 1], self.ports.base() + offset));
         let is_healthy = async || {
             assert_eq!(server.0.try_wait().expect("a status"), None);
-            let Ok(anybody) = Client::connect(address, &Credentials::insecure()).await else { return false };
+            let Ok(anybody) = Client::connect(address, &Credentials::insecure()).await else {
+                return false;
+            };
             anybody.get("/healthz").await.is_ok_and(|reply| reply.status == 200)
         };
         until("kube-apiserver is healthy", is_healthy).await;
-        let [ca, cert, key] = ["serving-ca.crt", "admin.crt", "admin.key"].map(|name| self.folder.path().join(name));
+        let [ca, cert, key] =
+            ["serving-ca.crt", "admin.crt", "admin.key"].map(|name| self.folder.path().join(name));
         let admin = Credentials::read(&ca, &cert, &key).expect("credentials");
-        (server, Client::connect(address, &admin).await.expect("the serving certificate is the host's"))
+        (
+            server,
+            Client::connect(address, &admin).await.expect("the serving certificate is the host's"),
+        )
     }
 }
 
@@ -163,12 +183,17 @@ async fn create_deployment(client: &Client) {
 async fn the_variable_chooses_what_runs_and_data_outlive_a_restart() {
     let host = Host::new().await;
     let (server, client) = host.start(2, "", &[]).await;
-    assert_eq!(get(&client, "/api/v1/namespaces/default/services/kubernetes").await["spec"]["clusterIP"], "10.0.0.1");
+    assert_eq!(
+        get(&client, "/api/v1/namespaces/default/services/kubernetes").await["spec"]["clusterIP"],
+        "10.0.0.1"
+    );
     let owner = create(&client, CONFIG_MAPS, json!({"metadata": {"name": "owner"}})).await;
     let owners = json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": owner["metadata"]["uid"]}]);
-    create(&client, CONFIG_MAPS, json!({"metadata": {"name": "owned", "ownerReferences": owners}})).await;
+    create(&client, CONFIG_MAPS, json!({"metadata": {"name": "owned", "ownerReferences": owners}}))
+        .await;
     create(&client, "/api/v1/namespaces", json!({"metadata": {"name": "gone"}})).await;
-    let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let claim =
+        json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
     create(
         &client,
         "/api/v1/namespaces/gone/persistentvolumeclaims",
@@ -181,16 +206,24 @@ async fn the_variable_chooses_what_runs_and_data_outlive_a_restart() {
     create_deployment(&client).await;
 
     // A definition is established by the loop that would run the other controllers, so they have had their turn by then.
-    let versions =
-        json!([{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}}]);
+    let versions = json!([{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}}]);
     let spec = json!({"group": "example.com", "scope": "Cluster", "names": {"plural": "as", "kind": "A"}, "versions": versions});
     let definition = json!({"metadata": {"name": "as.example.com"}, "spec": spec});
     create(&client, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition).await;
-    until("the custom kind is served", async || get(&client, "/apis/example.com/v1/as").await["kind"] == "AList").await;
-    let count = async |client: &Client, path: &str| get(client, path).await["items"].as_array().expect("a list").len();
+    until("the custom kind is served", async || {
+        get(&client, "/apis/example.com/v1/as").await["kind"] == "AList"
+    })
+    .await;
+    let count = async |client: &Client, path: &str| {
+        get(client, path).await["items"].as_array().expect("a list").len()
+    };
     assert_eq!(count(&client, CONFIG_MAPS).await, 1);
     assert_eq!(count(&client, "/api/v1/persistentvolumeclaims").await, 1);
-    for path in ["/api/v1/serviceaccounts", "/apis/apps/v1/replicasets", "/apis/storage.k8s.io/v1/storageclasses"] {
+    for path in [
+        "/api/v1/serviceaccounts",
+        "/apis/apps/v1/replicasets",
+        "/apis/storage.k8s.io/v1/storageclasses",
+    ] {
         assert_eq!(count(&client, path).await, 0, "{path}");
     }
     drop(client);
@@ -198,7 +231,10 @@ async fn the_variable_chooses_what_runs_and_data_outlive_a_restart() {
 
     let (server, client) = host.start(3, "gc", &[]).await;
     until("the dependent is collected", async || count(&client, CONFIG_MAPS).await == 0).await;
-    until("the namespace is gone", async || get(&client, "/api/v1/namespaces/gone").await["code"] == 404).await;
+    until("the namespace is gone", async || {
+        get(&client, "/api/v1/namespaces/gone").await["code"] == 404
+    })
+    .await;
     assert_eq!(count(&client, "/apis/apps/v1/replicasets").await, 0);
     // Killed: what was acknowledged is there without a sync.
     create(&client, CONFIG_MAPS, json!({"metadata": {"name": "last"}})).await;
@@ -218,25 +254,35 @@ async fn an_apply_fails_where_it_would_on_kube_apiserver() {
         json!({"name": name, "served": true, "storage": name == "v2", "schema": schema})
     };
     let text = json!({"type": "string"});
-    let versions = [version("v1", json!({"old": text})), version("v2", json!({"old": text, "new": text}))];
+    let versions =
+        [version("v1", json!({"old": text})), version("v2", json!({"old": text, "new": text}))];
     let names = json!({"plural": "as", "kind": "A"});
-    let spec = json!({"group": "example.com", "scope": "Cluster", "names": names, "versions": versions});
+    let spec =
+        json!({"group": "example.com", "scope": "Cluster", "names": names, "versions": versions});
     let definition = json!({"metadata": {"name": "as.example.com"}, "spec": spec});
     create(&client, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition).await;
-    until("the custom kind is served", async || get(&client, "/apis/example.com/v1/as").await["kind"] == "AList").await;
-    create(&client, "/apis/example.com/v1/as", json!({"metadata": {"name": "a"}, "old": "x"})).await;
+    until("the custom kind is served", async || {
+        get(&client, "/apis/example.com/v1/as").await["kind"] == "AList"
+    })
+    .await;
+    create(&client, "/apis/example.com/v1/as", json!({"metadata": {"name": "a"}, "old": "x"}))
+        .await;
     let refusal = "failed to convert merged object at version example.com/v1: .new: field not declared in schema";
     for (field, expected) in [("old", Value::Null), ("new", json!(refusal))] {
         let object = json!({"apiVersion": "example.com/v2", "kind": "A", "metadata": {"name": "a"}, field: "x"});
         let path = "/apis/example.com/v2/as/a?fieldManager=m";
-        let reply = client.send(http::Method::PATCH, path, "application/apply-patch+yaml", object.to_string()).await;
+        let reply = client
+            .send(http::Method::PATCH, path, "application/apply-patch+yaml", object.to_string())
+            .await;
         assert_eq!(reply.expect("an answer").json().expect("JSON")["message"], expected);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_stock_controller_manager_and_scheduler_take_over() {
-    let [Some(manager), Some(scheduler)] = ["kube-controller-manager", "kube-scheduler"].map(etcd::required) else {
+    let [Some(manager), Some(scheduler)] =
+        ["kube-controller-manager", "kube-scheduler"].map(etcd::required)
+    else {
         return;
     };
     let host = Host::new().await;
@@ -244,7 +290,8 @@ async fn the_stock_controller_manager_and_scheduler_take_over() {
     let tokens = "manager,system:kube-controller-manager,1\nscheduler,system:kube-scheduler,2\n";
     std::fs::write(dir.join("tokens"), tokens).expect("written");
     let tokens = format!("--token-auth-file={}", dir.join("tokens").display());
-    let (_server, client) = host.start(2, "cluster", &["--controllers=", "--scheduler=false", &tokens]).await;
+    let (_server, client) =
+        host.start(2, "cluster", &["--controllers=", "--scheduler=false", &tokens]).await;
     let start = |program: PathBuf, token: &str, flags: &[&str]| {
         let cluster = json!({"server": format!("https://127.0.0.1:{port}"), "certificate-authority": "serving-ca.crt"});
         let config = json!({
@@ -253,7 +300,11 @@ async fn the_stock_controller_manager_and_scheduler_take_over() {
         });
         std::fs::write(dir.join(token), config.to_string()).expect("written");
         let mut command = Command::new(program);
-        command.current_dir(dir).args(["--kubeconfig", token, "--secure-port=0"]).args(flags).stderr(Stdio::null());
+        command
+            .current_dir(dir)
+            .args(["--kubeconfig", token, "--secure-port=0"])
+            .args(flags)
+            .stderr(Stdio::null());
         Process(command.spawn().expect("it runs"))
     };
     let flags = [
@@ -266,18 +317,25 @@ async fn the_stock_controller_manager_and_scheduler_take_over() {
     create_deployment(&client).await;
     until("the pod runs", async || get(&client, WEB).await["status"]["readyReplicas"] == 1).await;
     let account = "/api/v1/namespaces/default/serviceaccounts/default";
-    until("the account exists", async || get(&client, account).await["kind"] == "ServiceAccount").await;
-    let metadata = json!({"name": "token", "annotations": {"kubernetes.io/service-account.name": "default"}});
+    until("the account exists", async || get(&client, account).await["kind"] == "ServiceAccount")
+        .await;
+    let metadata =
+        json!({"name": "token", "annotations": {"kubernetes.io/service-account.name": "default"}});
     let secret = json!({"metadata": metadata, "type": "kubernetes.io/service-account-token"});
     create(&client, "/api/v1/namespaces/default/secrets", secret).await;
-    let token = async || get(&client, "/api/v1/namespaces/default/secrets/token").await["data"]["token"].clone();
+    let token = async || {
+        get(&client, "/api/v1/namespaces/default/secrets/token").await["data"]["token"].clone()
+    };
     until("the Secret has a token", async || token().await.is_string()).await;
     let token = STANDARD.decode(token().await.as_str().expect("a token")).expect("base64");
     let review = json!({"spec": {"token": String::from_utf8(token).expect("text")}});
     let review = create(&client, "/apis/authentication.k8s.io/v1/tokenreviews", review).await;
     assert_eq!(review["status"]["user"]["username"], "system:serviceaccount:default:default");
     client.delete(WEB).await.expect("an answer").ok().expect("deleted");
-    until("the pod is collected", async || get(&client, "/api/v1/pods").await["items"] == json!([])).await;
+    until("the pod is collected", async || {
+        get(&client, "/api/v1/pods").await["items"] == json!([])
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -290,14 +348,20 @@ async fn mistakes_end_the_start_with_their_reason() {
         ("", "--controllers=jobs", "\"jobs\" is not in the list of known controllers"),
         ("", "--tls-cert-file=alone.crt", "both --tls-cert-file and --tls-private-key-file"),
         ("", "--client-ca-file=missing.crt", "missing.crt"),
-        ("", "--service-account-key-file=/dev/null", "does not contain any valid RSA or ECDSA public keys"),
+        (
+            "",
+            "--service-account-key-file=/dev/null",
+            "does not contain any valid RSA or ECDSA public keys",
+        ),
     ] {
         let output = host.command(2, scope).arg(flag).output().expect("it runs");
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(!output.status.success() && said.contains(expected), "{flag}: {said}");
     }
     let stock = host.folder.path().join("stock");
-    std::fs::create_dir(&stock).and_then(|()| std::fs::write(stock.join("etcd"), "a download")).expect("written");
+    std::fs::create_dir(&stock)
+        .and_then(|()| std::fs::write(stock.join("etcd"), "a download"))
+        .expect("written");
     let output = trireme(&["envtest", stock.to_str().expect("UTF-8")]);
     assert!(String::from_utf8_lossy(&output.stderr).contains("etcd exists and is not a link"));
     assert_eq!(std::fs::read_dir(stock).expect("a folder").count(), 1);

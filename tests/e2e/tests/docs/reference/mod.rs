@@ -49,7 +49,8 @@ fn escape(text: &str) -> String {
 /// Appends the section of a command, and those of its subcommands. `inherited` has the rows of the commands above it.
 fn describe(words: &[&str], inherited: &[String], page: &mut String) {
     // Help shows the values of variables that are set.
-    let output = Command::new(binary()).arg0("trireme").args(&words[1..]).arg("-h").env_clear().output();
+    let output =
+        Command::new(binary()).arg0("trireme").args(&words[1..]).arg("-h").env_clear().output();
     let output = output.expect("the binary");
     assert!(output.status.success(), "{words:?} has no help");
     let help = String::from_utf8(output.stdout).expect("UTF-8");
@@ -64,11 +65,18 @@ fn describe(words: &[&str], inherited: &[String], page: &mut String) {
         }
         // A description follows its name after two spaces, or on the next line.
         let joined = section.replace("\n          ", "  ");
-        let entries = joined.lines().skip(1).map(|line| line.trim().split_once("  ").unwrap_or((line.trim(), "")));
+        let entries = joined
+            .lines()
+            .skip(1)
+            .map(|line| line.trim().split_once("  ").unwrap_or((line.trim(), "")));
         let mut described = String::new();
         let mut repeated = Vec::new();
         for (name, text) in entries.filter(|(name, _)| !matches!(*name, "help" | "-h, --help")) {
-            let row = format!("| `{}` | {} |\n", name.replace('|', "\\|"), escape(text.trim()).replace("=]", "]"));
+            let row = format!(
+                "| `{}` | {} |\n",
+                name.replace('|', "\\|"),
+                escape(text.trim()).replace("=]", "]")
+            );
             if name.starts_with(char::is_alphabetic) {
                 subcommands.push(name.to_owned());
             } else if !inherited.contains(&row) {
@@ -87,7 +95,12 @@ fn describe(words: &[&str], inherited: &[String], page: &mut String) {
         }
         table.push_str(&described);
     }
-    page.push_str(&format!("\n{} {}\n\n{}\n", "#".repeat(words.len().max(2)), words.join(" "), escape(about.trim())));
+    page.push_str(&format!(
+        "\n{} {}\n\n{}\n",
+        "#".repeat(words.len().max(2)),
+        words.join(" "),
+        escape(about.trim())
+    ));
     if !table.is_empty() {
         page.push_str(&format!("\n| Argument | Description |\n| --- | --- |\n{table}"));
     }
@@ -118,13 +131,20 @@ fn metric_rows(metrics: &str) -> impl Iterator<Item = String> {
 async fn metrics_page_matches_a_cluster() {
     const PAGE: &str = "docs/reference/metrics.md";
     let cluster = Cluster::up(3, 1).expect("a cluster");
-    let leader = cluster.client(cluster.leader().await.expect("a leader")).await.expect("a connection");
+    let leader =
+        cluster.client(cluster.leader().await.expect("a leader")).await.expect("a connection");
     let pod = serde_json::json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "nginx"}]}});
-    leader.post("/api/v1/namespaces/default/pods", &pod).await.expect("an answer").success().expect("a pod");
+    leader
+        .post("/api/v1/namespaces/default/pods", &pod)
+        .await
+        .expect("an answer")
+        .success()
+        .expect("a pod");
     // Retries are counted from the first plan that fails: these pods are refused for their account.
     let spec = serde_json::json!({"serviceAccountName": "missing", "containers": pod["spec"]["containers"]});
     let template = serde_json::json!({"metadata": {"labels": {"app": "refused"}}, "spec": spec});
-    let refused = serde_json::json!({"metadata": {"name": "refused"}, "spec": {"template": template}});
+    let refused =
+        serde_json::json!({"metadata": {"name": "refused"}, "spec": {"template": template}});
     let controllers = "/api/v1/namespaces/default/replicationcontrollers";
     leader.post(controllers, &refused).await.expect("an answer").success().expect("a controller");
     let after_front = |offset| (cluster.front().ip(), cluster.front().port() + offset).into();
@@ -139,11 +159,14 @@ async fn metrics_page_matches_a_cluster() {
         let mut generated = String::new();
         for (title, addresses, rows) in &mut sources {
             for address in addresses {
-                let client = Client::connect(*address, cluster.credentials()).await.expect("a connection");
+                let client =
+                    Client::connect(*address, cluster.credentials()).await.expect("a connection");
                 let reply = client.get("/metrics").await.expect("an answer");
                 rows.extend(metric_rows(&String::from_utf8_lossy(&reply.body)));
             }
-            generated.push_str(&format!("\n## {title}\n\n| Metric | Type | Description |\n| --- | --- | --- |\n"));
+            generated.push_str(&format!(
+                "\n## {title}\n\n| Metric | Type | Description |\n| --- | --- | --- |\n"
+            ));
             generated.extend(rows.iter().cloned());
         }
         let is_complete = generated.contains("scheduler_schedule_attempts_total")

@@ -12,7 +12,8 @@ use tests_e2e::cluster::binary;
 
 use super::{Running, Shell, eventually};
 
-pub(super) const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/operations/administration/accidents.sh");
+pub(super) const SCRIPT: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/operations/administration/accidents.sh");
 /// Functions of the script.
 const KNOWN: &[&str] = &[
     "pruned_namespace",
@@ -62,8 +63,10 @@ fn known_accidents_end_as_the_person_wanted() -> Result<()> {
         return Ok(());
     }
     let shell = Shell::start(2)?;
-    let outcomes = KNOWN.iter().map(|name| shell.run(&format!("{SCRIPT} {} {name}", name.replace('_', "-"))));
-    let failures: Vec<String> = outcomes.filter_map(|outcome| Some(outcome.err()?.to_string())).collect();
+    let outcomes =
+        KNOWN.iter().map(|name| shell.run(&format!("{SCRIPT} {} {name}", name.replace('_', "-"))));
+    let failures: Vec<String> =
+        outcomes.filter_map(|outcome| Some(outcome.err()?.to_string())).collect();
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(())
 }
@@ -82,8 +85,9 @@ fn an_interrupted_undo_of_a_random_accident_converges() -> Result<()> {
 
 /// What users have set, and the volume of each claim.
 fn state(shell: &Shell, namespace: &str) -> Result<Value> {
-    let list =
-        shell.json(&format!("kubectl -n {namespace} get sts,deployments,configmaps,secrets,pvc,ledgers -o json"))?;
+    let list = shell.json(&format!(
+        "kubectl -n {namespace} get sts,deployments,configmaps,secrets,pvc,ledgers -o json"
+    ))?;
     let describe = |object: &Value| {
         let meta = &object["metadata"];
         json!([
@@ -119,8 +123,9 @@ fn random_accident(shell: &Shell, seed: u64) -> Result<()> {
     for _ in 0..random.random_range(1..=3) {
         let mistake = MISTAKES[random.random_range(0..MISTAKES.len())];
         // An earlier mistake may have deleted the object.
-        story +=
-            &shell.run(&format!(r#"ns={namespace}; k() {{ echo "$@"; kubectl -n $ns "$@" || true; }}; {mistake}"#))?;
+        story += &shell.run(&format!(
+            r#"ns={namespace}; k() {{ echo "$@"; kubectl -n $ns "$@" || true; }}; {mistake}"#
+        ))?;
         std::thread::sleep(Duration::from_millis(random.random_range(0..800)));
     }
     let choice = match random.random() {
@@ -133,7 +138,9 @@ fn random_accident(shell: &Shell, seed: u64) -> Result<()> {
         command.args(undo.split(' ')).env("KUBECONFIG", shell.cluster.dir().join("kubeconfig"));
         let mut killed = Running(command.stdout(Stdio::piped()).spawn()?);
         // After some of its writes, however slow the machine is.
-        let lines = BufReader::new(killed.0.stdout.as_mut().context("a pipe")?).lines().map_while(Result::ok);
+        let lines = BufReader::new(killed.0.stdout.as_mut().context("a pipe")?)
+            .lines()
+            .map_while(Result::ok);
         lines.filter(|line| !line.starts_with(' ')).nth(random.random_range(1..5));
         std::thread::sleep(Duration::from_millis(random.random_range(0..30)));
         drop(killed);
@@ -141,16 +148,22 @@ fn random_accident(shell: &Shell, seed: u64) -> Result<()> {
     }
     let mut outcome = shell.run(&format!("trireme {undo}"));
     // A snapshot that went with its owner or its namespace is lost, and the user has to accept that.
-    if outcome.as_ref().is_err_and(|said| said.to_string().contains(&format!("--exclude {SNAPSHOTS}"))) {
+    if outcome
+        .as_ref()
+        .is_err_and(|said| said.to_string().contains(&format!("--exclude {SNAPSHOTS}")))
+    {
         undo += &format!(" --exclude {SNAPSHOTS}");
         outcome = shell.run(&format!("trireme {undo}"));
     }
     // Undo deletes no pod that has lost its controller, and names it for the user to delete.
     let said = outcome.as_ref().err().map(ToString::to_string).unwrap_or_default();
-    let orphans = said.lines().filter_map(|line| line.strip_suffix(" uses; delete that pod first")?.rsplit(' ').next());
+    let orphans = said
+        .lines()
+        .filter_map(|line| line.strip_suffix(" uses; delete that pod first")?.rsplit(' ').next());
     let orphans = orphans.collect::<Vec<_>>().join(" ");
     if !orphans.is_empty() && story.contains("--cascade=orphan") {
-        outcome = shell.run(&format!("kubectl -n {namespace} delete pod {orphans} && trireme {undo}"));
+        outcome =
+            shell.run(&format!("kubectl -n {namespace} delete pod {orphans} && trireme {undo}"));
     }
     story += &outcome.context(story.clone())?;
     shell.run(&format!("{script} operate"))?;
@@ -161,7 +174,8 @@ fn random_accident(shell: &Shell, seed: u64) -> Result<()> {
     })?;
     shell.says(&format!("trireme {undo}"), &["There is nothing to do"]);
     for kind in [SNAPSHOTS, "jobs"] {
-        let writes = shell.says(&format!("trireme history -n {namespace} {kind} --brief"), &["created"]);
+        let writes =
+            shell.says(&format!("trireme history -n {namespace} {kind} --brief"), &["created"]);
         ensure!(!writes.contains("trireme-undo/"), "{story}{undo} wrote {kind}:\n{writes}");
     }
     Ok(())

@@ -107,16 +107,30 @@ fn protected_values_reach_no_output_and_no_file() -> Result<()> {
     }
     for command in COMMANDS.trim().lines() {
         let output = shell.run(command)?;
-        assert!(!output.contains(SECRET) && !output.contains(SECRET_BASE64), "{command}:\n{output}");
+        assert!(
+            !output.contains(SECRET) && !output.contains(SECRET_BASE64),
+            "{command}:\n{output}"
+        );
     }
 
     let mut command = Command::new(binary());
-    command.args(["fork", "--at", &moment, "--with-secrets", "--dir=copy", "--kubeconfig=kubeconfig"]);
+    command.args([
+        "fork",
+        "--at",
+        &moment,
+        "--with-secrets",
+        "--dir=copy",
+        "--kubeconfig=kubeconfig",
+    ]);
     command.current_dir(shell.cluster.dir()).env("TMPDIR", shell.cluster.dir());
     let mut fork = Running(command.stdout(Stdio::piped()).spawn()?);
-    let mut lines = BufReader::new(fork.0.stdout.as_mut().expect("a pipe")).lines().map_while(Result::ok);
+    let mut lines =
+        BufReader::new(fork.0.stdout.as_mut().expect("a pipe")).lines().map_while(Result::ok);
     ensure!(lines.any(|line| line.contains("export KUBECONFIG=")), "the fork has ended");
-    shell.says("kubectl --kubeconfig copy/kubeconfig label secret/login cm/settings a=b -o yaml", &[SECRET, ENCRYPTED]);
+    shell.says(
+        "kubectl --kubeconfig copy/kubeconfig label secret/login cm/settings a=b -o yaml",
+        &[SECRET, ENCRYPTED],
+    );
     drop(fork);
     shell.cluster.local(&["stop", "m1"])?;
 

@@ -14,7 +14,9 @@ fn passphrases_and_client_cas_work_in_every_encoding() -> Result<()> {
         r"printf 'ab\n' >plain; printf '\xef\xbb\xbfab\r\n' >marked; printf '\xff\xfea\x00b\x00' >wide
         for file in plain marked; do trireme snapshot save $file.backup --dir . --passphrase-file $file; done",
     )?;
-    for (saved, given) in [("plain", "marked"), ("plain", "wide"), ("marked", "plain"), ("marked", "marked")] {
+    for (saved, given) in
+        [("plain", "marked"), ("plain", "wide"), ("marked", "plain"), ("marked", "marked")]
+    {
         shell
             .run(&format!("trireme snapshot restore {saved}.backup --passphrase-file {given} --dir {saved}-{given}"))?;
     }

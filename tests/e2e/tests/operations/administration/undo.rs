@@ -18,7 +18,8 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use tests_e2e::cluster::{Cluster, binary};
 
-const SHOP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/operations/administration/shop.yaml");
+const SHOP: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/operations/administration/shop.yaml");
 const DEFINITION: &str = "
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -40,8 +41,7 @@ webhooks:
   sideEffects: None
   admissionReviewVersions: [v1]
 ";
-const KINDS: &str =
-    "all,controllerrevisions,pvc,pv,configmaps,secrets,serviceaccounts,roles,rolebindings,quota,databases";
+const KINDS: &str = "all,controllerrevisions,pvc,pv,configmaps,secrets,serviceaccounts,roles,rolebindings,quota,databases";
 
 /// A cluster, and a shell in its folder with the binary on the path under both of its names.
 struct Shell {
@@ -67,11 +67,14 @@ impl Shell {
 
     /// What a script prints; as an error if it fails.
     fn run(&self, script: &str) -> Result<String> {
-        let (dir, path) = (self.cluster.dir(), format!("{}:{}", self.bin.display(), std::env::var("PATH")?));
+        let (dir, path) =
+            (self.cluster.dir(), format!("{}:{}", self.bin.display(), std::env::var("PATH")?));
         let mut command = Command::new("bash");
         command.args(["-ec", &format!("exec 2>&1\n{script}")]).current_dir(dir).env("PATH", path);
-        let output =
-            command.env("KUBECONFIG", dir.join("kubeconfig")).env("KUBECACHEDIR", dir.join("cache")).output()?;
+        let output = command
+            .env("KUBECONFIG", dir.join("kubeconfig"))
+            .env("KUBECACHEDIR", dir.join("cache"))
+            .output()?;
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         ensure!(output.status.success(), "{script}:\n{said}");
         Ok(said)
@@ -84,7 +87,10 @@ impl Shell {
     #[track_caller]
     fn says(&self, script: &str, expected: &[&str]) -> String {
         let said = self.run(script).unwrap();
-        assert!(expected.iter().all(|part| said.contains(part)), "{script}: {expected:?} are not all in:\n{said}");
+        assert!(
+            expected.iter().all(|part| said.contains(part)),
+            "{script}: {expected:?} are not all in:\n{said}"
+        );
         said
     }
 
@@ -102,14 +108,19 @@ impl Shell {
     /// The objects of `shop` and the volumes, with names in place of UIDs. Of pods only owner and phase count.
     fn objects(&self) -> Result<BTreeMap<String, Value>> {
         let mut list = self.json(&format!("kubectl -n shop get {KINDS} -o json"))?;
-        let name = |object: &Value| format!("{}/{}", object["kind"], object["metadata"]["name"]).replace('"', "");
+        let name = |object: &Value| {
+            format!("{}/{}", object["kind"], object["metadata"]["name"]).replace('"', "")
+        };
         let mut items = list["items"].take().as_array().cloned().unwrap_or_default();
         items.push(self.json("kubectl get namespace shop -o json")?);
-        let names: Vec<_> =
-            items.iter().map(|it| (it["metadata"]["uid"].to_string(), json!(name(it)).to_string())).collect();
+        let names: Vec<_> = items
+            .iter()
+            .map(|it| (it["metadata"]["uid"].to_string(), json!(name(it)).to_string()))
+            .collect();
         let mut objects = BTreeMap::new();
         for item in &items {
-            let text = names.iter().fold(item.to_string(), |text, (uid, name)| text.replace(uid, name));
+            let text =
+                names.iter().fold(item.to_string(), |text, (uid, name)| text.replace(uid, name));
             let mut object: Value = serde_json::from_str(&text)?;
             object["status"] = object["status"]["phase"].take();
             for field in ["resourceVersion", "creationTimestamp", "generation", "managedFields"] {
@@ -119,8 +130,9 @@ impl Shell {
                 object["spec"]["claimRef"]["resourceVersion"].take();
             }
             if object["kind"] == "Pod" {
-                let pods =
-                    objects.entry(format!("Pods of {}", object["metadata"]["ownerReferences"])).or_insert(json!([]));
+                let pods = objects
+                    .entry(format!("Pods of {}", object["metadata"]["ownerReferences"]))
+                    .or_insert(json!([]));
                 pods.as_array_mut().expect("a list").push(object["status"].take());
             } else {
                 objects.insert(name(item), object);
@@ -135,7 +147,11 @@ impl Shell {
             let mut names = now.keys().chain(expected.keys());
             let other = names.find(|name| now.get(*name) != expected.get(*name));
             other.map_or(Ok(()), |name| {
-                Err(anyhow::anyhow!("{name} was\n{}\nand is\n{}", json!(expected.get(name)), json!(now.get(name))))
+                Err(anyhow::anyhow!(
+                    "{name} was\n{}\nand is\n{}",
+                    json!(expected.get(name)),
+                    json!(now.get(name))
+                ))
             })
         })
     }
@@ -146,7 +162,9 @@ fn eventually<T>(attempt: impl Fn() -> Result<T>) -> Result<T> {
     let begun = Instant::now();
     loop {
         match attempt() {
-            Err(_) if begun.elapsed() < Duration::from_secs(90) => std::thread::sleep(Duration::from_millis(100)),
+            Err(_) if begun.elapsed() < Duration::from_secs(90) => {
+                std::thread::sleep(Duration::from_millis(100))
+            }
             outcome => return outcome,
         }
     }
@@ -174,7 +192,10 @@ fn a_deleted_namespace_comes_back_equal() -> Result<()> {
     shell.until("test $(kubectl -n shop get pods -o name | wc -l) = 3")?;
     let before = shell.objects()?;
     assert_eq!(
-        before.keys().filter(|name| name.starts_with("ReplicaSet/") || name.starts_with("PersistentVolume/")).count(),
+        before
+            .keys()
+            .filter(|name| name.starts_with("ReplicaSet/") || name.starts_with("PersistentVolume/"))
+            .count(),
         3
     );
 
@@ -194,14 +215,22 @@ fn a_deleted_namespace_comes_back_equal() -> Result<()> {
     shell.wait_for_objects(&before)?;
     shell.says("trireme undo namespace/shop --yes", &["There is nothing to do"]);
     // The field managers are back: another value of a field is no conflict.
-    shell.run(&format!("sed s/red/blue/ {SHOP} | sed s/nginx:1/nginx:2/ | kubectl apply --server-side -f -"))?;
-    shell.says("trireme undo -n shop configmap settings --yes", &["- data.colour: \"blue\"", "+ data.colour: \"red\""]);
+    shell.run(&format!(
+        "sed s/red/blue/ {SHOP} | sed s/nginx:1/nginx:2/ | kubectl apply --server-side -f -"
+    ))?;
+    shell.says(
+        "trireme undo -n shop configmap settings --yes",
+        &["- data.colour: \"blue\"", "+ data.colour: \"red\""],
+    );
 
-    for (object, dependent) in
-        [("deployment/web", "replicasets.apps/web-"), ("crd/databases.example.com", "secrets/password")]
-    {
+    for (object, dependent) in [
+        ("deployment/web", "replicasets.apps/web-"),
+        ("crd/databases.example.com", "secrets/password"),
+    ] {
         shell.says(
-            &format!("kubectl -n shop delete {object} --wait=false; trireme undo -n shop {object} --yes"),
+            &format!(
+                "kubectl -n shop delete {object} --wait=false; trireme undo -n shop {object} --yes"
+            ),
             &[dependent],
         );
     }
@@ -213,7 +242,10 @@ fn a_deleted_namespace_comes_back_equal() -> Result<()> {
         service["clusterIP"]
     ))?;
     shell.says("trireme undo -n shop svc/web --yes", &["it has the new address"]);
-    assert_eq!(shell.json("kubectl -n shop get service web -o json")?["spec"]["ports"], service["ports"]);
+    assert_eq!(
+        shell.json("kubectl -n shop get service web -o json")?["spec"]["ports"],
+        service["ports"]
+    );
     check_fork(&shell, &moment, &before, &webhook)
 }
 
@@ -228,23 +260,41 @@ impl Drop for Running {
 }
 
 /// A fork has the objects of its moment but no Secrets, runs pods, and calls no webhook.
-fn check_fork(shell: &Shell, moment: &str, before: &BTreeMap<String, Value>, webhook: &TcpListener) -> Result<()> {
+fn check_fork(
+    shell: &Shell,
+    moment: &str,
+    before: &BTreeMap<String, Value>,
+    webhook: &TcpListener,
+) -> Result<()> {
     let mut command = Command::new(binary());
     command.args(["fork", "--at", moment, "--dir", "copy", "--kubeconfig", "kubeconfig"]);
     let mut fork = Running(
-        command.current_dir(shell.cluster.dir()).env("TMPDIR", shell.cluster.dir()).stdout(Stdio::piped()).spawn()?,
+        command
+            .current_dir(shell.cluster.dir())
+            .env("TMPDIR", shell.cluster.dir())
+            .stdout(Stdio::piped())
+            .spawn()?,
     );
-    let mut lines = BufReader::new(fork.0.stdout.as_mut().expect("a pipe")).lines().map_while(Result::ok);
+    let mut lines =
+        BufReader::new(fork.0.stdout.as_mut().expect("a pipe")).lines().map_while(Result::ok);
     ensure!(lines.any(|line| line.contains("export KUBECONFIG=")), "the fork has ended");
     const COPY: &str = "kubectl --kubeconfig copy/kubeconfig -n shop";
-    assert_eq!(shell.json(&format!("{COPY} get service web -o json"))?["spec"], before["Service/web"]["spec"]);
+    assert_eq!(
+        shell.json(&format!("{COPY} get service web -o json"))?["spec"],
+        before["Service/web"]["spec"]
+    );
     assert_eq!(shell.json(&format!("{COPY} get secrets -o json"))?["items"], json!([]));
     shell.run(&format!(
         "{COPY} scale deployment/web --replicas=3; {COPY} rollout status deployment/web --timeout=90s"
     ))?;
-    shell.run(&format!("{COPY} create poddisruptionbudget web --selector=app=web --min-available=1"))?;
+    shell.run(&format!(
+        "{COPY} create poddisruptionbudget web --selector=app=web --min-available=1"
+    ))?;
     webhook.set_nonblocking(true)?;
-    assert_eq!(webhook.accept().map(drop).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock));
+    assert_eq!(
+        webhook.accept().map(drop).map_err(|error| error.kind()),
+        Err(ErrorKind::WouldBlock)
+    );
     assert_eq!(shell.json("kubectl -n shop get deployment web -o json")?["spec"]["replicas"], 2);
     Ok(())
 }
@@ -280,14 +330,30 @@ fn changes_are_shown_and_undone_with_the_callers_rights() -> Result<()> {
     let changed = format!("{jane} changed configmaps/settings");
     let all = shell.says(
         "trireme history --since 1h",
-        &[&changed, r#"+ data.b: "\u001b[2J\u009b""#, "+ data.password: (hidden)", r"it \u001b happened"],
+        &[
+            &changed,
+            r#"+ data.b: "\u001b[2J\u009b""#,
+            "+ data.password: (hidden)",
+            r"it \u001b happened",
+        ],
     );
-    assert!(!all.contains(['\x1b', '\u{9b}']) && !all.contains("managedFields") && !all.contains("note:"), "{all}");
-    assert!(!shell.says(&format!("trireme history {JANE}"), &[&changed, "the verb \"history\""]).contains("secrets/"));
+    assert!(
+        !all.contains(['\x1b', '\u{9b}'])
+            && !all.contains("managedFields")
+            && !all.contains("note:"),
+        "{all}"
+    );
+    assert!(
+        !shell
+            .says(&format!("trireme history {JANE}"), &[&changed, "the verb \"history\""])
+            .contains("secrets/")
+    );
     shell.says(&format!("! trireme history secret/login {JANE}"), &["403"]);
     shell.says(&format!("trireme history cm/settings --at {start}"), &["a: \"1\""]);
     assert!(
-        !shell.says(&format!("trireme history configmaps --at {start}"), &["configmaps/settings"]).contains("extra")
+        !shell
+            .says(&format!("trireme history configmaps --at {start}"), &["configmaps/settings"])
+            .contains("extra")
     );
     shell.run(&format!("trireme kubeconfig --at {start} {JANE} >past"))?;
     assert_eq!(
@@ -297,7 +363,10 @@ fn changes_are_shown_and_undone_with_the_callers_rights() -> Result<()> {
 
     // Without --yes nothing changes. What the caller may not write stays as it is.
     let undo = format!("trireme undo --user {jane} --since {start} -n default {JANE}");
-    shell.says(&format!("! {undo}"), &["delete  configmaps/extra", "changed since: data.a", "no --yes"]);
+    shell.says(
+        &format!("! {undo}"),
+        &["delete  configmaps/extra", "changed since: data.a", "no --yes"],
+    );
     let allow = |verbs: &str| {
         format!(
             r#"kubectl patch role maps --type=json -p '[{{"op": "add", "path": "/rules/0/verbs", "value": [{verbs}]}}]'"#
@@ -309,13 +378,22 @@ fn changes_are_shown_and_undone_with_the_callers_rights() -> Result<()> {
         &format!("! {undo} --yes"),
         &["configmaps/extra in default: FAILED", "forbidden", "the undo is not complete"],
     );
-    assert_eq!(shell.json("kubectl get configmap settings -o json")?["data"], json!({"a": "3", "b": "1"}));
-    shell.says("kubectl get configmap extra; trireme history cm settings --brief", &["trireme-undo/"]);
+    assert_eq!(
+        shell.json("kubectl get configmap settings -o json")?["data"],
+        json!({"a": "3", "b": "1"})
+    );
+    shell.says(
+        "kubectl get configmap extra; trireme history cm settings --brief",
+        &["trireme-undo/"],
+    );
 
     shell.says(&format!("! trireme history purge cm/settings --yes {JANE}"), &["403"]);
     assert!(
         !shell
-            .says("trireme history purge secret/login --yes; trireme history secret/login", &["is removed"])
+            .says(
+                "trireme history purge secret/login --yes; trireme history secret/login",
+                &["is removed"]
+            )
             .contains("created")
     );
     Ok(())
@@ -334,7 +412,8 @@ fn a_flood_of_writes_costs_only_its_own_history() -> Result<()> {
         head -c 300000 /dev/urandom >large; kubectl -n tenant create secret generic busy --from-file=large",
     )?;
     let moment = shell.revision()?;
-    shell.run("for n in $(seq 8); do kubectl -n tenant label secret busy n=$n --overwrite; done")?;
+    shell
+        .run("for n in $(seq 8); do kubectl -n tenant label secret busy n=$n --overwrite; done")?;
     shell.until("trireme history -n tenant secret/busy | grep 'are purged'")?;
     shell.run("trireme undo cm/settings --yes; kubectl get configmap settings")?;
     shell.says(
@@ -345,10 +424,16 @@ fn a_flood_of_writes_costs_only_its_own_history() -> Result<()> {
         &format!("! trireme undo -n tenant --to {moment} --yes"),
         &["secrets/busy in tenant: its history is purged"],
     );
-    shell.says(&format!("kubectl get --raw /trireme/at/{moment}/api/v1/secrets"), &["1 objects may be missing"]);
+    shell.says(
+        &format!("kubectl get --raw /trireme/at/{moment}/api/v1/secrets"),
+        &["1 objects may be missing"],
+    );
     shell.says("trireme top --once", &["of 2 MiB, reaching back"]);
     shell.until("kubectl get --raw /metrics | grep -E '^trireme_history_size_bytes 1[0-9]{6}$'")?;
-    assert_eq!(shell.json("kubectl get --raw '/trireme/v1/history?namespace=tenant&group=apps'")?["items"], json!([]));
+    assert_eq!(
+        shell.json("kubectl get --raw '/trireme/v1/history?namespace=tenant&group=apps'")?["items"],
+        json!([])
+    );
     Ok(())
 }
 
@@ -357,7 +442,11 @@ fn the_wrong_deletion_procedure_prints_what_it_shows() -> Result<()> {
     if tests_skip::lacks(&["kubectl"]) {
         return Ok(());
     }
-    let shell = Shell::of(Cluster::with_variables(1, 1, &[("TRIREME_HISTORY_EXCLUDE", "events,podtemplates")])?)?;
+    let shell = Shell::of(Cluster::with_variables(
+        1,
+        1,
+        &[("TRIREME_HISTORY_EXCLUDE", "events,podtemplates")],
+    )?)?;
     let mut said = String::new();
     for block in tests_e2e::pages::blocks("docs/operate/wrong-deletion.md") {
         if block.language == "sh" {
@@ -366,7 +455,9 @@ fn the_wrong_deletion_procedure_prints_what_it_shows() -> Result<()> {
         }
         let mut rest = said.as_str();
         for part in block.text.split(['…', '\n']) {
-            (_, rest) = rest.split_once(part).unwrap_or_else(|| panic!("line {}: no {part:?} in:\n{said}", block.line));
+            (_, rest) = rest
+                .split_once(part)
+                .unwrap_or_else(|| panic!("line {}: no {part:?} in:\n{said}", block.line));
         }
     }
     ensure!(said.contains("no history is kept of podtemplates,"), "{said}");
@@ -381,23 +472,35 @@ fn a_restore_without_secrets_deletes_no_volume() -> Result<()> {
     for encrypted in ["*.example.com", "persistentvolumeclaims"] {
         let config = tempfile::NamedTempFile::new()?;
         let entry = json!({"resources": [encrypted], "providers": [{"aesgcm": {}}]});
-        std::fs::write(&config, json!({"kind": "EncryptionConfiguration", "resources": [entry]}).to_string())?;
+        std::fs::write(
+            &config,
+            json!({"kind": "EncryptionConfiguration", "resources": [entry]}).to_string(),
+        )?;
         let variables = [("TRIREME_ENCRYPTION_PROVIDER_CONFIG", &*config.path().to_string_lossy())];
         let lost = Shell::of(Cluster::with_variables(1, 1, &variables)?)?;
-        lost.run(&format!("{} shop ledger; trireme snapshot save saved.backup --dir .", accidents::SCRIPT))?;
+        lost.run(&format!(
+            "{} shop ledger; trireme snapshot save saved.backup --dir .",
+            accidents::SCRIPT
+        ))?;
         let volumes = "kubectl get pv -o 'jsonpath={..metadata.name} {..claimRef.name} {..deletionTimestamp}'";
         let before = lost.run(volumes)?;
 
         let restored = Shell::of(Cluster::from(1, 1, |directory, port| {
-            let flags = format!("--dir {} --base-port {port} --masters 1 --nodes 1", directory.display());
-            lost.says(&format!("trireme snapshot restore saved.backup --without-secrets {flags}"), &[" is kept "]);
+            let flags =
+                format!("--dir {} --base-port {port} --masters 1 --nodes 1", directory.display());
+            lost.says(
+                &format!("trireme snapshot restore saved.backup --without-secrets {flags}"),
+                &[" is kept "],
+            );
             Ok(())
         })?)?;
         if encrypted == "persistentvolumeclaims" {
             restored.until(&format!("CONTINUE=1 {} shop operate", accidents::SCRIPT))?;
         } else {
             assert_eq!(
-                restored.run("kubectl -n shop get pvc,volumesnapshots -o 'jsonpath={..ownerReferences[*]}'")?,
+                restored.run(
+                    "kubectl -n shop get pvc,volumesnapshots -o 'jsonpath={..ownerReferences[*]}'"
+                )?,
                 ""
             );
         }

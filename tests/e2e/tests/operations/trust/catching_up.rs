@@ -46,23 +46,33 @@ async fn no_list_is_short_and_no_revoked_certificate_counts() -> Result<()> {
     let (client, revoked) = (cluster.client(0).await?, administrator(&cluster, "eve", "e")?);
     for _ in 0..WRITES {
         client
-            .post(CONFIG_MAPS, &json!({"metadata": {"generateName": "kept-", "labels": {"kept": ""}}}))
+            .post(
+                CONFIG_MAPS,
+                &json!({"metadata": {"generateName": "kept-", "labels": {"kept": ""}}}),
+            )
             .await?
             .ok()?;
     }
     trireme(&cluster, "certs revoke --user=eve")?;
     let as_informer = format!("{CONFIG_MAPS}?resourceVersion=0&labelSelector=kept");
     let list = async { first(async || cluster.client(2).await).await.get(&as_informer).await };
-    let api = async { first(async || connect(&cluster, 2, &revoked).await).await.get(CONFIG_MAPS).await };
+    let api =
+        async { first(async || connect(&cluster, 2, &revoked).await).await.get(CONFIG_MAPS).await };
     let etcd = async {
-        KvClient::new(first(async || channel(&cluster, cluster.etcd(2), Some(&revoked)).await).await)
-            .range(range())
-            .await
+        KvClient::new(
+            first(async || channel(&cluster, cluster.etcd(2), Some(&revoked)).await).await,
+        )
+        .range(range())
+        .await
     };
-    let (list, api, etcd) = while_m3_starts(&cluster, Box::pin(async { tokio::join!(list, api, etcd) })).await?;
+    let (list, api, etcd) =
+        while_m3_starts(&cluster, Box::pin(async { tokio::join!(list, api, etcd) })).await?;
     // The revocation may also close a connection.
     let served = (api.is_ok_and(|reply| reply.status != 401), etcd.is_ok());
-    assert_eq!((list?.success()?["items"].as_array().map(Vec::len), served), (Some(WRITES), (false, false)));
+    assert_eq!(
+        (list?.success()?["items"].as_array().map(Vec::len), served),
+        (Some(WRITES), (false, false))
+    );
     Ok(())
 }
 
@@ -70,13 +80,19 @@ async fn no_list_is_short_and_no_revoked_certificate_counts() -> Result<()> {
 async fn etcds_authentication_is_not_taken_for_off() -> Result<()> {
     let cluster = Cluster::store(3, "http")?;
     let url = |master| format!("http://{}", cluster.etcd(master));
-    let (mut keys, mut auth) = (KvClient::connect(url(0)).await?, AuthClient::connect(url(0)).await?);
+    let (mut keys, mut auth) =
+        (KvClient::connect(url(0)).await?, AuthClient::connect(url(0)).await?);
     for _ in 0..WRITES {
         keys.put(pb::PutRequest { key: "k".into(), ..Default::default() }).await?;
     }
-    auth.user_add(pb::AuthUserAddRequest { name: "root".into(), password: "secret".into(), ..Default::default() })
+    auth.user_add(pb::AuthUserAddRequest {
+        name: "root".into(),
+        password: "secret".into(),
+        ..Default::default()
+    })
+    .await?;
+    auth.user_grant_role(pb::AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() })
         .await?;
-    auth.user_grant_role(pb::AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() }).await?;
     auth.auth_enable(pb::AuthEnableRequest {}).await?;
     // Without TLS, a connection may be to the socket by which `trireme local` sees that the port is free.
     let read = first(async || match KvClient::connect(url(2)).await?.range(range()).await {
@@ -84,6 +100,9 @@ async fn etcds_authentication_is_not_taken_for_off() -> Result<()> {
         answer => Ok(answer),
     });
     let refusal = while_m3_starts(&cluster, read).await?.expect_err("no token");
-    assert_eq!((refusal.code(), refusal.message()), (Code::InvalidArgument, "etcdserver: user name is empty"));
+    assert_eq!(
+        (refusal.code(), refusal.message()),
+        (Code::InvalidArgument, "etcdserver: user name is empty")
+    );
     Ok(())
 }

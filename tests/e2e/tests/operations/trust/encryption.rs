@@ -24,7 +24,10 @@ struct Plugin(Child);
 
 impl Plugin {
     fn is_missing() -> bool {
-        let works = Command::new("python3").args(["-c", "import grpc"]).output().is_ok_and(|it| it.status.success());
+        let works = Command::new("python3")
+            .args(["-c", "import grpc"])
+            .output()
+            .is_ok_and(|it| it.status.success());
         if !works {
             tests_skip::skip(format_args!("python3 has no grpcio"));
         }
@@ -33,7 +36,10 @@ impl Plugin {
 
     fn start(directory: &Path, key_ids: &[&str]) -> Result<Self> {
         let mut command = Command::new("python3");
-        command.arg(format!("{FIXTURES}/kms_plugin.py")).arg(directory.join("kms.sock")).args(key_ids);
+        command
+            .arg(format!("{FIXTURES}/kms_plugin.py"))
+            .arg(directory.join("kms.sock"))
+            .args(key_ids);
         let mut plugin = Self(command.stdout(Stdio::piped()).spawn()?);
         BufReader::new(plugin.0.stdout.as_mut().context("a pipe")?)
             .lines()
@@ -65,7 +71,11 @@ fn configure(directory: &Path, providers: &[&str]) -> Result<()> {
 
 fn start(directory: &Path, providers: &[&str]) -> Result<Cluster> {
     configure(directory, providers)?;
-    Cluster::with_variables(1, 0, &[("TRIREME_ENCRYPTION_PROVIDER_CONFIG", &format!("{}/config", directory.display()))])
+    Cluster::with_variables(
+        1,
+        0,
+        &[("TRIREME_ENCRYPTION_PROVIDER_CONFIG", &format!("{}/config", directory.display()))],
+    )
 }
 
 fn restart(cluster: &Cluster) -> Result<()> {
@@ -74,7 +84,10 @@ fn restart(cluster: &Cluster) -> Result<()> {
 }
 
 fn has_text(cluster: &Cluster, path: &str, text: &str) -> Result<bool> {
-    let output = Command::new("grep").args(["-rlF", "-e", text, path]).current_dir(cluster.dir()).output()?;
+    let output = Command::new("grep")
+        .args(["-rlF", "-e", text, path])
+        .current_dir(cluster.dir())
+        .output()?;
     ensure!(cluster.dir().join(path).exists(), "{path} is missing");
     Ok(!output.stdout.is_empty())
 }
@@ -103,7 +116,10 @@ async fn configured_resources_are_in_no_file_as_plain_text() -> Result<()> {
     trireme(&cluster, "snapshot save late --dir=.")?;
     assert!(has_text(&cluster, "early", PLAIN)? && !has_text(&cluster, "late", PLAIN)?);
 
-    eventually("the history", async || Ok(client.get("/trireme/v1/history?limit=1").await?.status == 200)).await?;
+    eventually("the history", async || {
+        Ok(client.get("/trireme/v1/history?limit=1").await?.status == 200)
+    })
+    .await?;
     client.post(MAPS, &map("new", HIDDEN)).await?.ok()?;
     client.merge(&format!("{MAPS}/new"), &map("new", "wrong")).await?.ok()?;
     trireme(&cluster, "undo configmap/new --yes")?;
@@ -112,12 +128,18 @@ async fn configured_resources_are_in_no_file_as_plain_text() -> Result<()> {
 
     // The state machine cannot add charges to an encrypted quota.
     let quotas = "/api/v1/namespaces/default/resourcequotas";
-    client.post(quotas, &json!({"metadata": {"name": "q"}, "spec": {"hard": {"secrets": "3"}}})).await?.ok()?;
-    let is_counted = async || Ok(client.get(&format!("{quotas}/q")).await?.json()?["status"]["used"]["secrets"] == "0");
+    client
+        .post(quotas, &json!({"metadata": {"name": "q"}, "spec": {"hard": {"secrets": "3"}}}))
+        .await?
+        .ok()?;
+    let is_counted = async || {
+        Ok(client.get(&format!("{quotas}/q")).await?.json()?["status"]["used"]["secrets"] == "0")
+    };
     eventually("the quota's usage", is_counted).await?;
     let secret = json!({"metadata": {"generateName": "s-"}});
     let posts = (0..6).map(|_| client.post("/api/v1/namespaces/default/secrets", &secret));
-    let mut codes: Vec<u16> = futures::future::try_join_all(posts).await?.iter().map(|it| it.status.as_u16()).collect();
+    let mut codes: Vec<u16> =
+        futures::future::try_join_all(posts).await?.iter().map(|it| it.status.as_u16()).collect();
     codes.sort_unstable();
     assert_eq!(codes, [201, 201, 201, 403, 403, 403]);
     Ok(())
@@ -140,13 +162,18 @@ async fn a_kms_plugin_protects_the_keys_through_rotations() -> Result<()> {
     assert!(has_text(&cluster, KEYS, "key-1")? && !has_text(&cluster, "m1", plain.trim())?);
     trireme(&cluster, &format!("keys add pki/secrets.key {KEYS}"))?;
     assert!(!has_text(&cluster, "m1", plain.trim())?);
-    fs::write(cluster.dir().join("recovery"), trireme(&cluster, "snapshot recovery-key --tls-dir=m1/tls")?)?;
+    fs::write(
+        cluster.dir().join("recovery"),
+        trireme(&cluster, "snapshot recovery-key --tls-dir=m1/tls")?,
+    )?;
 
     // Without the plugin the master serves, and the recovery key restores.
     drop(plugin);
     client.post(MAPS, &map("a", HIDDEN)).await?.ok()?;
     trireme(&cluster, "snapshot save backup --dir=.")?;
-    let refusal = trireme(&cluster, &format!("snapshot restore backup --recovery-key={KEYS} --dir=a")).unwrap_err();
+    let refusal =
+        trireme(&cluster, &format!("snapshot restore backup --recovery-key={KEYS} --dir=a"))
+            .unwrap_err();
     assert!(refusal.to_string().contains("KMS plugin \"vault\""), "{refusal}");
     trireme(&cluster, "snapshot restore backup --recovery-key=recovery --dir=b")?;
 
@@ -154,7 +181,9 @@ async fn a_kms_plugin_protects_the_keys_through_rotations() -> Result<()> {
     drop(client);
     let plugin = std::thread::scope(|scope| {
         let starting = scope.spawn(|| restart(&cluster));
-        while !starting.is_finished() && !cluster.local(&["logs", "m1"])?.contains("waiting for the KMS plugin") {
+        while !starting.is_finished()
+            && !cluster.local(&["logs", "m1"])?.contains("waiting for the KMS plugin")
+        {
             std::thread::sleep(std::time::Duration::from_millis(50));
         }
         let plugin = Plugin::start(directory, &["key-2", "key-1"])?;
@@ -164,8 +193,14 @@ async fn a_kms_plugin_protects_the_keys_through_rotations() -> Result<()> {
     let _plugin = Plugin::start(directory, &["key-2"])?;
     configure(directory, &["identity", "kms"])?;
     restart(&cluster)?;
-    assert_eq!(fs::read(cluster.dir().join(KEYS))?, fs::read(cluster.dir().join("pki/secrets.key"))?);
-    assert_eq!(cluster.client(0).await?.get(&format!("{MAPS}/a")).await?.success()?["data"]["v"], HIDDEN);
+    assert_eq!(
+        fs::read(cluster.dir().join(KEYS))?,
+        fs::read(cluster.dir().join("pki/secrets.key"))?
+    );
+    assert_eq!(
+        cluster.client(0).await?.get(&format!("{MAPS}/a")).await?.success()?["data"]["v"],
+        HIDDEN
+    );
     Ok(())
 }
 
@@ -177,11 +212,15 @@ fn a_recorded_wrapped_file_opens_only_with_its_kms_key() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let directory = directory.path();
     let open = |timeout_ms: u64| -> Result<String> {
-        let mut file: Value = serde_json::from_slice(&fs::read(format!("{FIXTURES}/wrapped-secrets-key.json"))?)?;
+        let mut file: Value =
+            serde_json::from_slice(&fs::read(format!("{FIXTURES}/wrapped-secrets-key.json"))?)?;
         file["kms"]["endpoint"] = format!("unix://{}/kms.sock", directory.display()).into();
         file["kms"]["timeoutMs"] = timeout_ms.into();
         fs::write(directory.join("secrets.key"), file.to_string())?;
-        let output = Command::new(binary()).args(["snapshot", "recovery-key", "--tls-dir"]).arg(directory).output()?;
+        let output = Command::new(binary())
+            .args(["snapshot", "recovery-key", "--tls-dir"])
+            .arg(directory)
+            .output()?;
         Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
     };
     let key = format!("1 {}=", "A".repeat(43));

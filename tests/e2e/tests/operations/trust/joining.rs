@@ -56,12 +56,21 @@ async fn a_group_name_gives_no_keys_and_attempts_are_audited() -> Result<()> {
     trireme(&cluster, "certs issue --authority=m1/people --admin=unused")?;
     trireme(&cluster, "certs issue --authority=m1/proxies --admin=proxy")?;
     for group in ["trireme:masters", "system:masters"] {
-        trireme(&cluster, &format!("certs client --authority=m1/people --user=jane --group={group} --out={group}"))?;
+        trireme(
+            &cluster,
+            &format!(
+                "certs client --authority=m1/people --user=jane --group={group} --out={group}"
+            ),
+        )?;
     }
-    fs::write(at("m1/tokens"), "trireme:masters,jane,1,trireme:masters\nsystem:masters,jane,1,system:masters\n")?;
+    fs::write(
+        at("m1/tokens"),
+        "trireme:masters,jane,1,trireme:masters\nsystem:masters,jane,1,system:masters\n",
+    )?;
     let rule = "{level: Metadata, verbs: [post], nonResourceURLs: ['/trireme.v1.*']}";
-    let policy =
-        format!("{{apiVersion: audit.k8s.io/v1, kind: Policy, omitStages: [RequestReceived], rules: [{rule}]}}");
+    let policy = format!(
+        "{{apiVersion: audit.k8s.io/v1, kind: Policy, omitStages: [RequestReceived], rules: [{rule}]}}"
+    );
     fs::write(at("m1/policy"), policy)?;
     cluster.local(&["stop", "m1"])?;
     let flags = "up -- --token-auth-file={dir}/tokens --audit-policy-file={dir}/policy --audit-log-path={dir}/audit \
@@ -70,15 +79,20 @@ async fn a_group_name_gives_no_keys_and_attempts_are_audited() -> Result<()> {
     cluster.local(&flags.split(' ').collect::<Vec<_>>())?;
 
     let (key, mut expected) = (KeyPair::generate()?, Vec::new());
-    let mut expect =
-        |method: &str, user: &str, code: u16| expected.push(json!([format!("/trireme.v1.{method}"), user, code]));
+    let mut expect = |method: &str, user: &str, code: u16| {
+        expected.push(json!([format!("/trireme.v1.{method}"), user, code]))
+    };
     for (stem, headers) in ways("trireme:masters") {
-        let mut client = ClusterClient::new(channel(&cluster, cluster.api(0), stem.as_deref()).await?);
-        let refusal = client.join(with_headers(join_request("jane", "", &key)?, &headers)).await.err();
+        let mut client =
+            ClusterClient::new(channel(&cluster, cluster.api(0), stem.as_deref()).await?);
+        let refusal =
+            client.join(with_headers(join_request("jane", "", &key)?, &headers)).await.err();
         assert_eq!(refusal.map(|status| status.code()), Some(Code::Unauthenticated), "{stem:?}");
         expect("Cluster/Join", "jane", 401);
     }
-    let bearer = Client::connect(cluster.api(0), &Credentials::insecure()).await?.with_bearer("trireme:masters");
+    let bearer = Client::connect(cluster.api(0), &Credentials::insecure())
+        .await?
+        .with_bearer("trireme:masters");
     for path in ["/metrics", "/api/v1/nodes/n1/proxy/pods"] {
         assert_eq!(bearer.get(path).await?.status, 403, "{path}");
         assert_eq!(code(&cluster, 0, "trireme:masters/jane", path).await?, 403, "{path}");
@@ -89,12 +103,16 @@ async fn a_group_name_gives_no_keys_and_attempts_are_audited() -> Result<()> {
     for (stem, headers) in &ways("system:masters")[..3] {
         let channel = channel(&cluster, cluster.api(0), stem.as_deref()).await?;
         let mut maintenance = MaintenanceClient::new(channel.clone());
-        let backup =
-            |passphrase: &str| v1::BackupRequest { passphrase: passphrase.to_owned().into(), ..Default::default() };
-        let made =
-            ClusterClient::new(channel).create_token(with_headers(v1::CreateTokenRequest::default(), headers)).await;
+        let backup = |passphrase: &str| v1::BackupRequest {
+            passphrase: passphrase.to_owned().into(),
+            ..Default::default()
+        };
+        let made = ClusterClient::new(channel)
+            .create_token(with_headers(v1::CreateTokenRequest::default(), headers))
+            .await;
         let with_keys = maintenance.backup(with_headers(backup("open sesame"), headers)).await;
-        let refusals = [made.err(), with_keys.err()].map(|refusal| refusal.map(|status| status.code()));
+        let refusals =
+            [made.err(), with_keys.err()].map(|refusal| refusal.map(|status| status.code()));
         assert_eq!(refusals, [Some(Code::PermissionDenied); 2], "{stem:?}");
         maintenance.backup(with_headers(backup(""), headers)).await?;
         expect("Cluster/CreateToken", "jane", 403);
@@ -113,11 +131,15 @@ async fn a_group_name_gives_no_keys_and_attempts_are_audited() -> Result<()> {
     let log = fs::read_to_string(at("m1/audit"))?;
     let events = log.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
     let summary = |event: &Value| {
-        let user = event.get("impersonatedUser").unwrap_or(&event["user"])["username"].as_str().unwrap_or_default();
+        let user = event.get("impersonatedUser").unwrap_or(&event["user"])["username"]
+            .as_str()
+            .unwrap_or_default();
         json!([event["requestURI"], user, event["responseStatus"]["code"]])
     };
     assert_eq!(events.iter().map(summary).collect::<Vec<_>>(), expected);
-    let [id, secret, _] = token.split('.').collect::<Vec<_>>()[..] else { anyhow::bail!("{token} is no token") };
+    let [id, secret, _] = token.split('.').collect::<Vec<_>>()[..] else {
+        anyhow::bail!("{token} is no token")
+    };
     let annotations = json!({
         "trireme.io/member": "m2", "trireme.io/member-id": "2", "trireme.io/token-id": id, "trireme.io/keys": "ca.key,secrets.key",
     });
@@ -130,17 +152,23 @@ async fn a_group_name_gives_no_keys_and_attempts_are_audited() -> Result<()> {
 async fn a_token_admits_one_machine_which_may_ask_again() -> Result<()> {
     let cluster = Cluster::up(3, 0)?;
     for master in 0..3 {
-        let knows_level = async || Ok(cluster.standing(master).await?["clusterLevel"].as_u64() >= Some(6));
+        let knows_level =
+            async || Ok(cluster.standing(master).await?["clusterLevel"].as_u64() >= Some(6));
         eventually("the cluster's level is known", knows_level).await?;
     }
     let token = token(&cluster, &[])?;
-    let join = async |master: usize, name: &str, key: &KeyPair| -> Result<Result<v1::JoinResponse, Code>> {
+    let join = async |master: usize,
+                      name: &str,
+                      key: &KeyPair|
+           -> Result<Result<v1::JoinResponse, Code>> {
         let mut client = ClusterClient::new(channel(&cluster, cluster.api(master), None).await?);
         let answer = client.join(join_request(name, &token, key)?).await;
         Ok(answer.map(tonic::Response::into_inner).map_err(|status| status.code()))
     };
-    let (names, keys) = (["a", "b", "c"], [KeyPair::generate()?, KeyPair::generate()?, KeyPair::generate()?]);
-    let answers = futures::future::try_join_all((0..3).map(|at| join(at, names[at], &keys[at]))).await?;
+    let (names, keys) =
+        (["a", "b", "c"], [KeyPair::generate()?, KeyPair::generate()?, KeyPair::generate()?]);
+    let answers =
+        futures::future::try_join_all((0..3).map(|at| join(at, names[at], &keys[at]))).await?;
     let denied = Err(Code::PermissionDenied);
     assert_eq!(answers.iter().filter(|answer| **answer == denied).count(), 2);
     let first = answers.iter().position(Result::is_ok).context("one has joined")?;
@@ -149,7 +177,9 @@ async fn a_token_admits_one_machine_which_may_ask_again() -> Result<()> {
     assert_eq!(join(0, name, &keys[(first + 1) % 3]).await?, denied, "another key");
     assert_eq!(join(0, "other", key).await?, denied, "another name");
     // The member that the lost answer made counts as alive for a moment.
-    let again = async || Ok(join(1, name, key).await?.is_ok_and(|answer| answer.ca_key_pem.contains("PRIVATE KEY")));
+    let again = async || {
+        Ok(join(1, name, key).await?.is_ok_and(|answer| answer.ca_key_pem.contains("PRIVATE KEY")))
+    };
     eventually("the same machine gets its answer", again).await?;
     cluster.ctl(&["remove", name])?;
     assert_eq!(join(2, name, key).await?, denied, "after its removal");

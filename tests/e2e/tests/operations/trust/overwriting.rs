@@ -17,9 +17,15 @@ cp -r m1 before
 fn check(script: &str) {
     let directory = tempfile::tempdir().unwrap();
     let mut bash = Command::new("bash");
-    bash.args(["-exc", &format!("{SETUP}{script}")]).env("TRIREME", binary()).current_dir(directory.path());
+    bash.args(["-exc", &format!("{SETUP}{script}")])
+        .env("TRIREME", binary())
+        .current_dir(directory.path());
     let output = bash.output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+    );
 }
 
 #[test]

@@ -15,7 +15,9 @@ use tests_e2e::build::Build;
 use tests_e2e::cluster::binary;
 use tonic::Code;
 
-use super::{all_vote, channel, code, connect, eventually, members, refused, revocations, token, trireme};
+use super::{
+    all_vote, channel, code, connect, eventually, members, refused, revocations, token, trireme,
+};
 
 /// A master that was started by hand. It is killed when this is dropped.
 struct Joiner(Child);
@@ -30,7 +32,14 @@ impl Joiner {
         );
         let log = fs::File::create(cluster.dir().join(name).join("log"))?;
         let mut command = Command::new(binary());
-        Ok(Self(command.args(line.split(' ')).current_dir(cluster.dir()).stdout(Stdio::null()).stderr(log).spawn()?))
+        Ok(Self(
+            command
+                .args(line.split(' '))
+                .current_dir(cluster.dir())
+                .stdout(Stdio::null())
+                .stderr(log)
+                .spawn()?,
+        ))
     }
 }
 
@@ -50,27 +59,51 @@ struct PeerPort {
 
 impl PeerPort {
     async fn of(cluster: &Cluster, index: usize) -> Result<Self> {
-        let mut client = ClusterClient::new(channel(cluster, cluster.front(), Some("admin")).await?);
+        let mut client =
+            ClusterClient::new(channel(cluster, cluster.front(), Some("admin")).await?);
         let status = client.status(v1::ClusterStatusRequest {}).await?.into_inner();
-        let member = status.members.iter().find(|m| m.name == format!("m{}", index + 1)).context("a member")?;
-        Ok(Self { address: member.peer_address.parse()?, id: member.id, cluster: status.cluster_id })
+        let member = status
+            .members
+            .iter()
+            .find(|m| m.name == format!("m{}", index + 1))
+            .context("a member")?;
+        Ok(Self {
+            address: member.peer_address.parse()?,
+            id: member.id,
+            cluster: status.cluster_id,
+        })
     }
 
     /// Asks for the cluster's status as member `from`; `Ok` when it is served.
     async fn ask(&self, cluster: &Cluster, stem: &str, from: u64) -> Result<Code> {
         let mut client = PeerClient::new(channel(cluster, self.address, Some(stem)).await?);
-        let header = Some(Header { protocol: 1, cluster: self.cluster.clone(), from, to: self.id, founder_birth: 0 });
+        let header = Some(Header {
+            protocol: 1,
+            cluster: self.cluster.clone(),
+            from,
+            to: self.id,
+            founder_birth: 0,
+        });
         let order = Some(peer::administer_request::Order::Status(true));
-        let answer = client.administer(peer::AdministerRequest { header, timeout_ms: 5000, order }).await;
+        let answer =
+            client.administer(peer::AdministerRequest { header, timeout_ms: 5000, order }).await;
         Ok(answer.map_or_else(|status| status.code(), |_| Code::Ok))
     }
 
     /// Asks for a new id under a name.
     async fn enlist(&self, cluster: &Cluster, stem: &str, name: &str) -> Result<Code> {
         let mut client = PeerClient::new(channel(cluster, self.address, Some(stem)).await?);
-        let member =
-            Some(peer::Member { name: name.to_owned(), peer_address: "127.0.0.1:0".to_owned(), ..Default::default() });
-        let request = peer::EnlistRequest { protocol: 1, cluster: self.cluster.clone(), member, timeout_ms: 20_000 };
+        let member = Some(peer::Member {
+            name: name.to_owned(),
+            peer_address: "127.0.0.1:0".to_owned(),
+            ..Default::default()
+        });
+        let request = peer::EnlistRequest {
+            protocol: 1,
+            cluster: self.cluster.clone(),
+            member,
+            timeout_ms: 20_000,
+        };
         Ok(client.enlist(request).await.map_or_else(|status| status.code(), |_| Code::Ok))
     }
 }
@@ -78,15 +111,22 @@ impl PeerPort {
 /// Removes a master, and waits until it has ended.
 async fn remove(cluster: &Cluster, name: &str) -> Result<()> {
     cluster.ctl(&["remove", name])?;
-    eventually("it is no member", async || Ok(members(cluster)?.iter().all(|m| m["name"] != name))).await?;
+    eventually("it is no member", async || Ok(members(cluster)?.iter().all(|m| m["name"] != name)))
+        .await?;
     cluster.local(&["stop", name]).map(drop)
 }
 
 /// Whether a stock kubelet is told to let a master run commands.
 async fn may_use_kubelets(cluster: &Cluster, name: &str) -> Result<Value> {
-    let asked = json!({"verb": "create", "resource": "nodes", "subresource": "proxy", "name": "n1"});
-    let review = json!({"spec": {"user": name, "groups": ["trireme:masters"], "resourceAttributes": asked}});
-    let answer = cluster.client(0).await?.post("/apis/authorization.k8s.io/v1/subjectaccessreviews", &review).await?;
+    let asked =
+        json!({"verb": "create", "resource": "nodes", "subresource": "proxy", "name": "n1"});
+    let review =
+        json!({"spec": {"user": name, "groups": ["trireme:masters"], "resourceAttributes": asked}});
+    let answer = cluster
+        .client(0)
+        .await?
+        .post("/apis/authorization.k8s.io/v1/subjectaccessreviews", &review)
+        .await?;
     Ok(answer.success()?["status"]["allowed"].clone())
 }
 
@@ -97,7 +137,10 @@ async fn a_removed_master_stays_out_until_it_gets_a_token() -> Result<()> {
     let (m1, m3) = (PeerPort::of(&cluster, 0).await?, PeerPort::of(&cluster, 2).await?);
     assert_eq!(m1.ask(&cluster, M3, 3).await?, Code::Ok);
     assert_eq!(m1.ask(&cluster, M3, 2).await?, Code::PermissionDenied, "another member's id");
-    eventually("a made-up id", async || Ok(m1.ask(&cluster, M3, 99).await? == Code::PermissionDenied)).await?;
+    eventually("a made-up id", async || {
+        Ok(m1.ask(&cluster, M3, 99).await? == Code::PermissionDenied)
+    })
+    .await?;
     assert_eq!(m1.enlist(&cluster, M3, "m9").await?, Code::PermissionDenied, "another name");
     let open = connect(&cluster, 0, M3).await?;
     open.get("/metrics").await?.ok()?;
@@ -121,12 +164,19 @@ async fn a_removed_master_stays_out_until_it_gets_a_token() -> Result<()> {
         api_address: address,
         ..Default::default()
     };
-    let answer = ClusterClient::new(channel(&cluster, cluster.api(1), Some(M3)).await?).join(request).await;
+    let answer =
+        ClusterClient::new(channel(&cluster, cluster.api(1), Some(M3)).await?).join(request).await;
     assert_eq!(answer.err().map(|status| status.code()), Some(Code::PermissionDenied));
-    assert_eq!([may_use_kubelets(&cluster, "m2").await?, may_use_kubelets(&cluster, "m3").await?], [true, false]);
+    assert_eq!(
+        [may_use_kubelets(&cluster, "m2").await?, may_use_kubelets(&cluster, "m3").await?],
+        [true, false]
+    );
     fs::remove_dir_all(cluster.dir().join("m3/data"))?;
     assert!(cluster.start("m3").is_err());
-    assert!(fs::read_to_string(cluster.dir().join("m3/log"))?.contains("m3 was removed from the cluster"));
+    assert!(
+        fs::read_to_string(cluster.dir().join("m3/log"))?
+            .contains("m3 was removed from the cluster")
+    );
     assert_eq!(members(&cluster)?.len(), 2);
 
     let _m3 = Joiner::start(&cluster, 2, m3.address, &token(&cluster, &["--name=m3"])?)?;
@@ -200,7 +250,9 @@ async fn revocations_and_certificates_outlast_a_rolling_upgrade() -> Result<()> 
     for release in Build::releases() {
         // Below the level that enforces revocations, whichever the release has.
         let previous = release.lowered();
-        revoke_during_an_upgrade(&previous).await.with_context(|| format!("from {}", release.binary.display()))?;
+        revoke_during_an_upgrade(&previous)
+            .await
+            .with_context(|| format!("from {}", release.binary.display()))?;
     }
     Ok(())
 }
@@ -208,8 +260,16 @@ async fn revocations_and_certificates_outlast_a_rolling_upgrade() -> Result<()> 
 /// Every certificate here is one that the earlier release has issued.
 async fn revoke_during_an_upgrade(previous: &Build) -> Result<()> {
     let cluster = Cluster::started_by(&previous.binary, 3, 0, &previous.variables)?;
-    let issue = "certs client --authority=pki --user=jane --group=system:masters --out=jane".split(' ');
-    assert!(Command::new(&previous.binary).args(issue).current_dir(cluster.dir()).output()?.status.success());
+    let issue =
+        "certs client --authority=pki --user=jane --group=system:masters --out=jane".split(' ');
+    assert!(
+        Command::new(&previous.binary)
+            .args(issue)
+            .current_dir(cluster.dir())
+            .output()?
+            .status
+            .success()
+    );
     let restart = |name: &str, build: &Build| {
         cluster.local(&["stop", name])?;
         cluster.local_by(&build.binary, &build.variables, &["start", name])

@@ -38,8 +38,18 @@ impl Site {
     fn new(scheme: &'static str) -> Option<Self> {
         let dir = tempfile::tempdir().unwrap();
         let trireme = dir.path().join("etcd");
-        std::os::unix::fs::symlink(fs::canonicalize(tests_e2e::cluster::binary()).unwrap(), &trireme).unwrap();
-        Some(Self { dir, ports: Ports::claim(), etcdctl: etcd::required("etcdctl")?, trireme, scheme })
+        std::os::unix::fs::symlink(
+            fs::canonicalize(tests_e2e::cluster::binary()).unwrap(),
+            &trireme,
+        )
+        .unwrap();
+        Some(Self {
+            dir,
+            ports: Ports::claim(),
+            etcdctl: etcd::required("etcdctl")?,
+            trireme,
+            scheme,
+        })
     }
 
     fn url(&self, offset: u16) -> String {
@@ -47,7 +57,10 @@ impl Site {
     }
 
     fn initial_cluster(&self, size: u16) -> String {
-        (0..size).map(|other| format!("m{other}={}", self.url(other + 10))).collect::<Vec<_>>().join(",")
+        (0..size)
+            .map(|other| format!("m{other}={}", self.url(other + 10)))
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     fn command(&self, binary: &Path, index: u16, size: u16, flags: &str) -> Command {
@@ -104,7 +117,11 @@ impl Site {
             match attempt() {
                 Ok(result) => return result,
                 Err(why) => {
-                    assert!(began.elapsed() < PATIENCE, "{why}\n{}", [0, 1, 2].map(|index| self.log(index)).join("\n"))
+                    assert!(
+                        began.elapsed() < PATIENCE,
+                        "{why}\n{}",
+                        [0, 1, 2].map(|index| self.log(index)).join("\n")
+                    )
                 }
             }
             std::thread::sleep(Duration::from_millis(50));
@@ -113,7 +130,8 @@ impl Site {
 
     /// Writes ca.crt, and a certificate and a key for each common name.
     fn issue(&self, names: &[&str]) {
-        let write = |name: String, text: String| fs::write(self.dir.path().join(name), text).unwrap();
+        let write =
+            |name: String, text: String| fs::write(self.dir.path().join(name), text).unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
@@ -132,11 +150,19 @@ impl Site {
 #[test]
 fn moving_in_keeps_every_acknowledged_write() {
     let (Some(site), Some(stock)) = (Site::new("http"), etcd::required("etcd")) else { return };
-    let start = |binary: &Path| [0, 1, 2].map(|index| site.start(binary, index, 3, "--backend-batch-interval 1h"));
+    let start = |binary: &Path| {
+        [0, 1, 2].map(|index| site.start(binary, index, 3, "--backend-batch-interval 1h"))
+    };
     let [lagging, rest @ ..] = start(&stock);
-    for line in
-        ["put a 1", "user add root:pw", "user grant-role root root", "put a 2", "put b 1", "del b", "auth enable"]
-    {
+    for line in [
+        "put a 1",
+        "user add root:pw",
+        "user grant-role root root",
+        "put a 2",
+        "put b 1",
+        "del b",
+        "auth enable",
+    ] {
         site.retry(0, line);
     }
     drop(lagging);
@@ -148,7 +174,8 @@ fn moving_in_keeps_every_acknowledged_write() {
     let history = |index| {
         [0, 2, 4, 6].map(|revision| {
             let found: Value =
-                serde_json::from_str(&root(index, &format!("get a z -w json --rev {revision}"))).unwrap();
+                serde_json::from_str(&root(index, &format!("get a z -w json --rev {revision}")))
+                    .unwrap();
             (found["header"]["revision"].clone(), found["kvs"].clone())
         })
     };
@@ -195,7 +222,9 @@ fn members_and_users_work_with_own_certificates() {
         );
         site.start(&site.trireme, index, index + 1, &flags)
     };
-    let by = |name: &str, line: &str| format!("--cacert ca.crt --cert {name}.crt --key {name}.key {line}");
+    let by = |name: &str, line: &str| {
+        format!("--cacert ca.crt --cert {name}.crt --key {name}.key {line}")
+    };
     let root = |index, line: &str| site.retry(index, &by("root", line));
     let _first = start(0, "member", "new");
     site.wait_for_log(0, "ready to serve client requests");
@@ -212,11 +241,16 @@ fn members_and_users_work_with_own_certificates() {
     }
     site.retry(0, &by("app", "put own 1"));
     site.retry(0, &by("member", "--user app:pw put own 2"));
-    for line in [by("app", "put other 1"), by("member", "put own 3"), by("root", "--user app:pw put other 1")] {
+    for line in [
+        by("app", "put other 1"),
+        by("member", "put own 3"),
+        by("root", "--user app:pw put other 1"),
+    ] {
         assert!(site.ctl(0, &line).unwrap_err().contains("permission denied"), "{line}");
     }
 
-    for (peer, logger, refusal) in [("app", 0, "rejected connection"), ("member", 1, "run `etcdctl member add` first")]
+    for (peer, logger, refusal) in
+        [("app", 0, "rejected connection"), ("member", 1, "run `etcdctl member add` first")]
     {
         let _refused = start(1, peer, "existing");
         site.wait_for_log(logger, refusal);
@@ -243,7 +277,11 @@ fn members_and_clients_use_unix_sockets() {
     let _members = start();
     site.wait_for_log(1, "ready to serve client requests");
     assert_eq!(site.retry(1, "get a"), "a\n1\n");
-    assert!(site.retry(1, "member list").contains(&format!("m0, {}, {}", site.url(10), site.url(0))));
+    assert!(site.retry(1, "member list").contains(&format!(
+        "m0, {}, {}",
+        site.url(10),
+        site.url(0)
+    )));
 }
 
 #[test]
@@ -263,7 +301,8 @@ fn auto_compaction_drops_old_revisions() {
 #[test]
 fn auto_tls_needs_no_certificates() {
     let Some(site) = Site::new("https") else { return };
-    let _members = [0, 1].map(|index| site.start(&site.trireme, index, 2, "--auto-tls --peer-auto-tls"));
+    let _members =
+        [0, 1].map(|index| site.start(&site.trireme, index, 2, "--auto-tls --peer-auto-tls"));
     site.wait_for_log(0, "ready to serve client requests");
     site.retry(0, "--cacert m0.etcd/trireme-tls/client.crt put a 1");
     assert_eq!(site.retry(1, "--cacert m1.etcd/trireme-tls/client.crt get a"), "a\n1\n");
@@ -274,12 +313,15 @@ fn auto_tls_needs_no_certificates() {
 fn peer_tls_outlasts_the_initial_flags() {
     let Some(site) = Site::new("https") else { return };
     let run = |flags: &str| {
-        let _members =
-            [0, 1].map(|index| site.start(&site.trireme, index, 2, &format!("--auto-tls --peer-auto-tls {flags}")));
+        let _members = [0, 1].map(|index| {
+            site.start(&site.trireme, index, 2, &format!("--auto-tls --peer-auto-tls {flags}"))
+        });
         for index in [0, 1] {
             site.wait_for_log(index, "ready to serve client requests");
         }
-        [0, 1].map(|index| site.retry(index, &format!("--cacert m{index}.etcd/trireme-tls/client.crt member list")))
+        [0, 1].map(|index| {
+            site.retry(index, &format!("--cacert m{index}.etcd/trireme-tls/client.crt member list"))
+        })
     };
     run("");
     fs::remove_file(site.path(1, "trireme-peer-url")).unwrap();

@@ -22,7 +22,8 @@ impl Site {
             self.url(index + 10),
             self.initial_cluster(size)
         );
-        let output = Command::new(tool).current_dir(&self.dir).args(line.split(' ')).output().unwrap();
+        let output =
+            Command::new(tool).current_dir(&self.dir).args(line.split(' ')).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         fs::remove_dir_all(self.path(index, "member")).unwrap();
         fs::rename(self.dir.path().join("restored/member"), self.path(index, "member")).unwrap();
@@ -106,7 +107,12 @@ fn members_that_lose_their_stores_do_not_convert_again() {
 fn deleting_member_resets_only_a_replaced_member() {
     let Some(site) = Site::new("http") else { return };
     let start = |index, state| {
-        site.start(&site.trireme, index, 3, &format!("--strict-reconfig-check=false --initial-cluster-state {state}"))
+        site.start(
+            &site.trireme,
+            index,
+            3,
+            &format!("--strict-reconfig-check=false --initial-cluster-state {state}"),
+        )
     };
     let [_first, _second, mut third] = [0, 1, 2].map(|index| start(index, "new"));
     site.retry(2, "put k kept");
@@ -138,14 +144,26 @@ fn the_check_predicts_refusals_beside_a_live_etcd() {
     }
     let finds = |flags: &str, problem: &str| {
         site.until(|| match site.check(flags) {
-            Err(report) if report.lines().any(|line| line.starts_with("PROBLEM") && line.contains(problem)) => Ok(()),
+            Err(report)
+                if report
+                    .lines()
+                    .any(|line| line.starts_with("PROBLEM") && line.contains(problem)) =>
+            {
+                Ok(())
+            }
             other => Err(format!("{other:?}")),
         });
     };
     finds("--memory-budget 1Mi", "New keys would be refused");
     finds("--host-whitelist a", "--host-whitelist");
-    finds("--listen-metrics-urls https://127.0.0.1:1 --auto-tls --client-cert-auth", "needs --trusted-ca-file");
-    finds("--listen-client-urls http://127.0.0.1:1,https://127.0.0.1:1 --auto-tls", "cannot share a port");
+    finds(
+        "--listen-metrics-urls https://127.0.0.1:1 --auto-tls --client-cert-auth",
+        "needs --trusted-ca-file",
+    );
+    finds(
+        "--listen-client-urls http://127.0.0.1:1,https://127.0.0.1:1 --auto-tls",
+        "cannot share a port",
+    );
     let elsewhere = tempfile::tempdir_in("/dev/shm").unwrap();
     std::os::unix::fs::symlink(site.path(0, "member"), elsewhere.path().join("member")).unwrap();
     finds(&format!("--data-dir {}", elsewhere.path().display()), "on another file system");
@@ -163,7 +181,8 @@ fn the_check_predicts_refusals_beside_a_live_etcd() {
     let _members = [0, 1].map(|index| site.start(&site.trireme, index, 2, ""));
     assert_eq!(site.retry(1, "get k"), "k\nmoved\n");
     let mut health = Command::new(tests_e2e::cluster::binary());
-    let health = health.args(["health", "--timeout-ms=60s", "--etcd", &site.url(1)]).output().unwrap();
+    let health =
+        health.args(["health", "--timeout-ms=60s", "--etcd", &site.url(1)]).output().unwrap();
     assert!(health.status.success(), "{health:?}");
 }
 
@@ -173,14 +192,19 @@ fn the_check_verifies_the_certificates_of_peers() {
     site.issue(&[]);
     fs::rename(site.dir.path().join("ca.crt"), site.dir.path().join("other.crt")).unwrap();
     site.issue(&["peer"]);
-    let trusting =
-        |ca| format!("--auto-tls --peer-cert-file peer.crt --peer-key-file peer.key --peer-trusted-ca-file {ca}");
+    let trusting = |ca| {
+        format!(
+            "--auto-tls --peer-cert-file peer.crt --peer-key-file peer.key --peer-trusted-ca-file {ca}"
+        )
+    };
     let _members = [0, 1].map(|index| site.start(&stock, index, 2, &trusting("ca.crt")));
     site.wait_for_log(0, READY);
     site.until(|| site.check(&trusting("ca.crt")));
 
     let generated = "--auto-tls --peer-auto-tls --peer-trusted-ca-file ca.crt";
-    for (flags, problem) in [(&*trusting("other.crt"), "TLS with m1"), (generated, "remove --peer-trusted-ca-file")] {
+    for (flags, problem) in
+        [(&*trusting("other.crt"), "TLS with m1"), (generated, "remove --peer-trusted-ca-file")]
+    {
         let report = site.check(flags).unwrap_err();
         assert!(report.contains(problem), "{report}");
     }

@@ -13,8 +13,16 @@ use serde_json::{Value, json};
 use tests_e2e::cluster::binary;
 use tests_e2e::pages;
 
-const PROGRAMS: [&str; 8] =
-    ["etcd", "etcdctl", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl", "openssl", "curl"];
+const PROGRAMS: [&str; 8] = [
+    "etcd",
+    "etcdctl",
+    "kube-apiserver",
+    "kube-controller-manager",
+    "kube-scheduler",
+    "kubectl",
+    "openssl",
+    "curl",
+];
 /// The control plane settles within some 20 s, and within a minute on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(600);
 const SNAPSHOT: &str = "--etcd-snapshot etcd.db --encryption-provider-config encryption.yaml";
@@ -40,8 +48,12 @@ impl Stock {
         std::os::unix::fs::symlink(binary(), dir.path().join("trireme")).unwrap();
         let log = std::fs::File::create(dir.path().join("up.log")).unwrap();
         let mut up = Command::new(pages::root().join("tests/e2e/fixtures/stock/up.sh"));
-        up.current_dir(dir.path()).env("TRIREME_BIN", binary()).stdout(log.try_clone().unwrap()).stderr(log);
-        let (mut stock, begun) = (Self { script: up.process_group(0).spawn().unwrap(), dir }, Instant::now());
+        up.current_dir(dir.path())
+            .env("TRIREME_BIN", binary())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log);
+        let (mut stock, begun) =
+            (Self { script: up.process_group(0).spawn().unwrap(), dir }, Instant::now());
         while !stock.path("settled").exists() {
             let is_alive = stock.script.try_wait().unwrap().is_none();
             assert!(is_alive && begun.elapsed() < PATIENCE, "{}", stock.run("tail -n 20 *.log"));
@@ -58,8 +70,15 @@ impl Stock {
     fn command(&self, script: &str) -> Command {
         let mut bash = Command::new("bash");
         bash.args(["-euo", "pipefail", "-c", script]).current_dir(self.dir.path());
-        bash.env("PATH", format!("{}:{}", self.dir.path().display(), std::env::var("PATH").unwrap()));
-        bash.envs([("KUBECACHEDIR", "cache"), ("TRIREME_CONTROLLERS", ""), ("TRIREME_SCHEDULER", "false")]);
+        bash.env(
+            "PATH",
+            format!("{}:{}", self.dir.path().display(), std::env::var("PATH").unwrap()),
+        );
+        bash.envs([
+            ("KUBECACHEDIR", "cache"),
+            ("TRIREME_CONTROLLERS", ""),
+            ("TRIREME_SCHEDULER", "false"),
+        ]);
         bash.env_remove("TRIREME_DIR");
         bash
     }
@@ -67,7 +86,8 @@ impl Stock {
     /// Standard output of a script that succeeds, or all that a failed one said.
     fn attempt(&self, script: &str) -> Result<String, String> {
         let output = self.command(script).output().unwrap();
-        let [said, errors] = [output.stdout, output.stderr].map(|part| String::from_utf8_lossy(&part).into_owned());
+        let [said, errors] =
+            [output.stdout, output.stderr].map(|part| String::from_utf8_lossy(&part).into_owned());
         if output.status.success() { Ok(said) } else { Err(said + &errors) }
     }
 
@@ -84,7 +104,8 @@ impl Stock {
 
     /// A call of etcd's JSON gateway.
     fn etcd(&self, call: &str, body: &Value) -> Value {
-        let mut curl = self.command(&format!("curl -sSf --noproxy '*' -d @- http://127.0.0.1:2379/v3/kv/{call}"));
+        let mut curl = self
+            .command(&format!("curl -sSf --noproxy '*' -d @- http://127.0.0.1:2379/v3/kv/{call}"));
         let mut curl = curl.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         curl.stdin.take().unwrap().write_all(body.to_string().as_bytes()).unwrap();
         serde_json::from_slice(&curl.wait_with_output().unwrap().stdout).unwrap()
@@ -107,27 +128,44 @@ fn a_stock_cluster_is_rehearsed_and_imported() {
     }
     let stock = Stock::start();
     // The stock controllers may still have work, which ours would finish. A fault of ours shows in every attempt.
-    let blocks = pages::blocks("docs/operate/import.md").into_iter().filter(|block| block.language == "sh");
+    let blocks =
+        pages::blocks("docs/operate/import.md").into_iter().filter(|block| block.language == "sh");
     let (rehearsals, others): (Vec<_>, Vec<_>) =
         blocks.map(|block| block.text).partition(|text| text.contains("--rehearse"));
     let rehearsed = (0..5).find_map(|_| stock.attempt(&rehearsals.concat()).ok());
     let said = rehearsed.unwrap_or_else(|| stock.run(&rehearsals.concat()));
-    assert!(said.contains("the controllers change nothing else") && said.contains("ip-range=10.100.0.0/20"), "{said}");
+    assert!(
+        said.contains("the controllers change nothing else")
+            && said.contains("ip-range=10.100.0.0/20"),
+        "{said}"
+    );
 
     let said = stock.run(&others.concat());
-    let revision =
-        said.lines().rev().find_map(|line| line.strip_prefix("read ")?.split(" at revision ").nth(1)).expect(&said);
+    let revision = said
+        .lines()
+        .rev()
+        .find_map(|line| line.strip_prefix("read ")?.split(" at revision ").nth(1))
+        .expect(&said);
     check_objects(&stock, revision.parse().unwrap());
     let create = "kubectl --kubeconfig imported/kubeconfig create service";
-    stock.refuses(&format!("{create} nodeport b --tcp=80 --node-port=30080"), "port is already allocated");
-    stock.refuses(&format!("{create} clusterip b --tcp=80 --clusterip=10.100.0.80"), "IP is already allocated");
+    stock.refuses(
+        &format!("{create} nodeport b --tcp=80 --node-port=30080"),
+        "port is already allocated",
+    );
+    stock.refuses(
+        &format!("{create} clusterip b --tcp=80 --clusterip=10.100.0.80"),
+        "IP is already allocated",
+    );
 
     stock.refuses(
         "trireme import --etcd-snapshot etcd.db --output b",
         "give kube-apiserver's --encryption-provider-config",
     );
     stock.refuses(&format!("trireme import {SNAPSHOT} --output old.backup"), "old.backup exists");
-    stock.refuses(&format!("truncate -s -4096 etcd.db; trireme import {SNAPSHOT} --check"), "the checksum");
+    stock.refuses(
+        &format!("truncate -s -4096 etcd.db; trireme import {SNAPSHOT} --check"),
+        "the checksum",
+    );
     check_large_import(&stock);
 }
 
@@ -135,16 +173,27 @@ fn a_stock_cluster_is_rehearsed_and_imported() {
 fn check_objects(stock: &Stock, revision: u64) {
     for path in COMPARED.split_whitespace() {
         let list = |kubeconfig: &str, query: &str| {
-            let list = stock.run(&format!("kubectl --kubeconfig {kubeconfig} get --raw '{path}{query}'"));
+            let list =
+                stock.run(&format!("kubectl --kubeconfig {kubeconfig} get --raw '{path}{query}'"));
             serde_json::from_str::<Value>(&list).unwrap()["items"].take()
         };
-        let mut old = list("old.kubeconfig", &format!("?resourceVersion={revision}&resourceVersionMatch=Exact"));
+        let mut old = list(
+            "old.kubeconfig",
+            &format!("?resourceVersion={revision}&resourceVersionMatch=Exact"),
+        );
         let new = list("imported/kubeconfig", "");
         let (old, new) = (old.as_array_mut().unwrap(), new.as_array().unwrap());
-        assert!(!old.is_empty() && old.len() == new.len(), "{path}: {} objects became {}", old.len(), new.len());
+        assert!(
+            !old.is_empty() && old.len() == new.len(),
+            "{path}: {} objects became {}",
+            old.len(),
+            new.len()
+        );
         for (old, new) in old.iter_mut().zip(new) {
             let version = &mut old["metadata"]["resourceVersion"];
-            *version = (version.as_str().unwrap().parse::<u64>().unwrap() + 1_000_000_000).to_string().into();
+            *version = (version.as_str().unwrap().parse::<u64>().unwrap() + 1_000_000_000)
+                .to_string()
+                .into();
             if path.ends_with("statefulsets") {
                 // A default that 1.34 does not have.
                 old["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"] = 1.into();
@@ -154,16 +203,23 @@ fn check_objects(stock: &Stock, revision: u64) {
         }
     }
     stock.refuses("grep -q b3BlbnNlc2FtZQ old.backup", "");
-    let said = stock.run("trireme snapshot restore etcd.db --dir opaque --masters 1 --base-port 8000 2>&1");
-    assert!(said.contains("--store-only") && said.contains("trireme import --etcd-snapshot etcd.db"), "{said}");
+    let said = stock
+        .run("trireme snapshot restore etcd.db --dir opaque --masters 1 --base-port 8000 2>&1");
+    assert!(
+        said.contains("--store-only") && said.contains("trireme import --etcd-snapshot etcd.db"),
+        "{said}"
+    );
 }
 
 /// Imports many copies of a running pod, and kills another import of them.
 fn check_large_import(stock: &Stock) {
-    let pods: usize = std::env::var("TRIREME_IMPORT_PODS").map_or(1000, |count| count.parse().unwrap());
-    let [key, range_end] = ["/registry/pods/shop/web-", "/registry/pods/shop/web."].map(|key| STANDARD.encode(key));
+    let pods: usize =
+        std::env::var("TRIREME_IMPORT_PODS").map_or(1000, |count| count.parse().unwrap());
+    let [key, range_end] =
+        ["/registry/pods/shop/web-", "/registry/pods/shop/web."].map(|key| STANDARD.encode(key));
     let stored = stock.etcd("range", &json!({"key": key, "range_end": range_end}))["kvs"][0].take();
-    let [key, mut pod] = ["key", "value"].map(|field| STANDARD.decode(stored[field].as_str().unwrap()).unwrap());
+    let [key, mut pod] =
+        ["key", "value"].map(|field| STANDARD.decode(stored[field].as_str().unwrap()).unwrap());
     let end_of_name = &key[key.len() - 8..];
     let at = pod.windows(8).position(|bytes| bytes == end_of_name).unwrap();
     for first in (0..pods).step_by(BATCH) {
@@ -172,7 +228,10 @@ fn check_large_import(stock: &Stock) {
             // Under keys that kube-apiserver does not watch: the import goes by the value.
             json!({"request_put": {"key": STANDARD.encode(format!("/registry/copies/{number}")), "value": STANDARD.encode(&pod)}})
         };
-        stock.etcd("txn", &json!({"success": (first..pods.min(first + BATCH)).map(put).collect::<Vec<_>>()}));
+        stock.etcd(
+            "txn",
+            &json!({"success": (first..pods.min(first + BATCH)).map(put).collect::<Vec<_>>()}),
+        );
     }
     stock.run("etcdctl snapshot save etcd.db; mkdir killed");
     let start = |output: &str| {
@@ -185,9 +244,11 @@ fn check_large_import(stock: &Stock) {
 
     let (mut import, begun, mut peak_kib) = (start("large.backup"), Instant::now(), 0);
     while import.try_wait().unwrap().is_none() {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", import.id())).unwrap_or_default();
-        let heap =
-            status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.trim().strip_suffix(" kB")?.parse().ok());
+        let status =
+            std::fs::read_to_string(format!("/proc/{}/status", import.id())).unwrap_or_default();
+        let heap = status.lines().find_map(|line| {
+            line.strip_prefix("RssAnon:")?.trim().strip_suffix(" kB")?.parse().ok()
+        });
         peak_kib = peak_kib.max(heap.unwrap_or(0));
         std::thread::sleep(Duration::from_millis(5));
     }
@@ -202,7 +263,8 @@ fn check_large_import(stock: &Stock) {
         std::fs::write(pages::root().join("target/import.txt"), &figures).unwrap();
     }
     assert!(peak_kib < (100 << 10) + pods / 2, "{figures}");
-    let summary: Value = serde_json::from_str(&stock.run("trireme snapshot inspect large.backup -o json")).unwrap();
+    let summary: Value =
+        serde_json::from_str(&stock.run("trireme snapshot inspect large.backup -o json")).unwrap();
     assert!(summary["byResource"]["pods"]["keys"].as_u64().unwrap() > pods as u64, "{summary}");
 
     let mut import = start("killed/b");
@@ -217,9 +279,13 @@ fn check_large_import(stock: &Stock) {
 
 /// Whether a process has a file with contents open in a directory.
 fn has_written(pid: u32, dir: &Path) -> bool {
-    let mut files =
-        std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut files = std::fs::read_dir(format!("/proc/{pid}/fd"))
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
     files.any(|file| {
-        file.read_link().is_ok_and(|to| to.starts_with(dir)) && file.metadata().is_ok_and(|it| it.len() > 0)
+        file.read_link().is_ok_and(|to| to.starts_with(dir))
+            && file.metadata().is_ok_and(|it| it.len() > 0)
     })
 }

@@ -18,7 +18,9 @@ impl Checker for Bindings {
             let before = self.bound.get(&pod.metadata.uid);
             if let Some(before) = before.filter(|before| *before != pod.node()) {
                 let (name, node, revision) = (&pod.metadata.name, pod.node(), event.revision);
-                violations.push(format!("{name} was bound to {before:?}, and at revision {revision} to {node:?}"));
+                violations.push(format!(
+                    "{name} was bound to {before:?}, and at revision {revision} to {node:?}"
+                ));
             }
             if !pod.node().is_empty() {
                 self.bound.insert(pod.metadata.uid.clone(), pod.node().to_owned());

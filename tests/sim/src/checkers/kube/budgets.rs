@@ -18,8 +18,10 @@ impl Checker for Budgets {
             if pod.is_available() && !is_evicted {
                 self.0.insert(name.clone());
             } else if self.0.remove(name) && is_evicted && self.0.len() < AVAILABLE_MIN {
-                violations
-                    .push(format!("at revision {}: {name} was evicted, and {:?} are left", event.revision, self.0));
+                violations.push(format!(
+                    "at revision {}: {name} was evicted, and {:?} are left",
+                    event.revision, self.0
+                ));
             }
         }
     }

@@ -32,14 +32,19 @@ impl Checker for Capacity {
             let containers = pod.spec["containers"].as_array().into_iter().flatten();
             let cores = containers.map(|c| millicores(&c["resources"]["requests"]["cpu"])).sum();
             self.pods.insert(event.entry.key_bytes(), (pod.node().to_owned(), cores));
-            violations.extend(self.overfilled(pod.node()).map(|how| format!("at revision {}: {how}", event.revision)));
+            violations.extend(
+                self.overfilled(pod.node())
+                    .map(|how| format!("at revision {}: {how}", event.revision)),
+            );
         }
     }
 }
 
 impl Capacity {
     fn overfilled(&self, node: &str) -> Option<String> {
-        let Some((cores, pods)) = self.nodes.get(node) else { return Some(format!("there is no node {node:?}")) };
+        let Some((cores, pods)) = self.nodes.get(node) else {
+            return Some(format!("there is no node {node:?}"));
+        };
         let bound = || self.pods.values().filter(|(on, _)| on == node);
         let (asked, count) = (bound().map(|(_, cores)| cores).sum::<u64>(), bound().count() as u64);
         (asked > *cores || count > *pods).then(|| {

@@ -15,8 +15,13 @@ impl Checker for Claims {
     fn committed(&mut self, entry: &CommittedEntry<'_>, violations: &mut Vec<String>) {
         for event in &entry.applied.events {
             let Some(pair) = pair(event) else { continue };
-            if let Some(other) = self.0.iter().find(|other| (other.0 == pair.0) != (other.1 == pair.1)) {
-                violations.push(format!("at revision {}: {pair:?} are bound, and {other:?} were", event.revision));
+            if let Some(other) =
+                self.0.iter().find(|other| (other.0 == pair.0) != (other.1 == pair.1))
+            {
+                violations.push(format!(
+                    "at revision {}: {pair:?} are bound, and {other:?} were",
+                    event.revision
+                ));
             }
             self.0.insert(pair);
         }

@@ -44,7 +44,8 @@ impl Checker for Deployments {
                 match event.deleted {
                     true => drop(self.pods.remove(&key)),
                     false => {
-                        let state = (pod.metadata.labels.app.clone(), pod.is_alive(), pod.is_available());
+                        let state =
+                            (pod.metadata.labels.app.clone(), pod.is_alive(), pod.is_available());
                         self.pods.insert(key, state);
                     }
                 }
@@ -59,21 +60,25 @@ impl Deployments {
     fn learn(&mut self, object: &Object, at_us: u64) {
         let counts = self.count(&object.metadata.name);
         let size = object.replicas();
-        let deployment = self.deployments.entry(object.metadata.name.clone()).or_insert_with(|| Deployment {
-            smaller: size,
-            larger: size,
-            ..Deployment::default()
-        });
-        let told = ["replicas", "updatedReplicas", "availableReplicas"].map(|field| object.count(field));
-        let observed = object.status["observedGeneration"].as_i64() == Some(object.metadata.generation);
+        let deployment = self
+            .deployments
+            .entry(object.metadata.name.clone())
+            .or_insert_with(|| Deployment { smaller: size, larger: size, ..Deployment::default() });
+        let told =
+            ["replicas", "updatedReplicas", "availableReplicas"].map(|field| object.count(field));
+        let observed =
+            object.status["observedGeneration"].as_i64() == Some(object.metadata.generation);
         let is_converged = observed && told == [size; 3] && counts == (size, size);
-        if let Some((_, settled)) = deployment.converged.filter(|(since_us, _)| at_us >= since_us + SETTLED_US) {
+        if let Some((_, settled)) =
+            deployment.converged.filter(|(since_us, _)| at_us >= since_us + SETTLED_US)
+        {
             // Sizes that were requested earlier no longer bound it.
             (deployment.smaller, deployment.larger) = (settled, settled);
         }
         if deployment.converged.is_none() {
             // As in Kubernetes, scaling down during a rollout shrinks ReplicaSets in proportion, whichever has the available pods.
-            deployment.smaller = deployment.smaller.saturating_sub(deployment.size.saturating_sub(size));
+            deployment.smaller =
+                deployment.smaller.saturating_sub(deployment.size.saturating_sub(size));
         }
         deployment.size = size;
         deployment.smaller = deployment.smaller.min(size);
@@ -85,7 +90,10 @@ impl Deployments {
     /// How many pods of an application are alive, and how many of them are available.
     fn count(&self, app: &str) -> (usize, usize) {
         let pods = || self.pods.values().filter(|(of, ..)| of == app);
-        (pods().filter(|(_, alive, _)| *alive).count(), pods().filter(|(.., available)| *available).count())
+        (
+            pods().filter(|(_, alive, _)| *alive).count(),
+            pods().filter(|(.., available)| *available).count(),
+        )
     }
 
     fn out_of_bounds(&self, app: &str) -> Option<String> {

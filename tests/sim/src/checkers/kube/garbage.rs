@@ -27,8 +27,14 @@ impl Checker for Garbage {
     fn committed(&mut self, entry: &CommittedEntry<'_>, violations: &mut Vec<String>) {
         for event in &entry.applied.events {
             // The ConfigMaps of the workload `undo` have owners of other kinds too.
-            let is_of_undo = event.entry.key.strip_prefix(CONFIG_MAPS).is_some_and(|rest| rest.starts_with(b"undo-"));
-            let Some(object) = objects::object(event, CONFIG_MAPS).filter(|_| !is_of_undo) else { continue };
+            let is_of_undo = event
+                .entry
+                .key
+                .strip_prefix(CONFIG_MAPS)
+                .is_some_and(|rest| rest.starts_with(b"undo-"));
+            let Some(object) = objects::object(event, CONFIG_MAPS).filter(|_| !is_of_undo) else {
+                continue;
+            };
             let (meta, revision) = (object.metadata, event.revision);
             if !event.deleted {
                 self.objects.insert(event.entry.key_bytes(), meta);
@@ -36,10 +42,15 @@ impl Checker for Garbage {
             }
             self.objects.remove(&event.entry.key[..]);
             if meta.name.starts_with(OWNED) && self.is_owned(&meta) {
-                violations
-                    .push(format!("{} was collected at revision {revision}, and an owner of it exists", meta.name));
+                violations.push(format!(
+                    "{} was collected at revision {revision}, and an owner of it exists",
+                    meta.name
+                ));
             } else if meta.name.starts_with(FREE) {
-                violations.push(format!("{} was collected at revision {revision}, and nobody owned it", meta.name));
+                violations.push(format!(
+                    "{} was collected at revision {revision}, and nobody owned it",
+                    meta.name
+                ));
             }
         }
     }

@@ -25,7 +25,8 @@ impl Checker for JobCounts {
             {
                 let pods = self.0.entry(owner.uid.clone()).or_default();
                 pods.all.insert(pod.metadata.name.clone());
-                pods.succeeded.extend((pod.status["phase"] == "Succeeded").then_some(pod.metadata.name));
+                pods.succeeded
+                    .extend((pod.status["phase"] == "Succeeded").then_some(pod.metadata.name));
             }
             let Some(job) = SCENARIO.object(JOBS, event) else { continue };
             let pods = self.0.entry(job.metadata.uid.clone()).or_default();
@@ -42,7 +43,8 @@ impl Checker for JobCounts {
 impl Pods {
     /// A pod that is deleted while it runs may count as failed, however it ends.
     fn agree_with(&self, job: &Object) -> bool {
-        let (succeeded, counted) = (job.count("succeeded"), job.count("succeeded") + job.count("failed"));
+        let (succeeded, counted) =
+            (job.count("succeeded"), job.count("succeeded") + job.count("failed"));
         let is_over = job.is("Complete") || job.is("Failed");
         succeeded <= self.succeeded.len()
             && (counted == self.all.len() || (counted < self.all.len() && !is_over))

@@ -23,7 +23,10 @@ impl Checker for Ordinals {
             if event.deleted {
                 self.0.remove(&labels.ordinal);
             } else if self.0.insert(labels.ordinal, uid.clone()).is_some_and(|other| other != uid) {
-                violations.push(format!("at revision {}: {name} is the second pod of its ordinal", event.revision));
+                violations.push(format!(
+                    "at revision {}: {name} is the second pod of its ordinal",
+                    event.revision
+                ));
             }
         }
     }

@@ -17,7 +17,10 @@ impl Checker for Quotas {
             if event.deleted {
                 self.0.remove(&pod.metadata.name);
             } else if self.0.insert(pod.metadata.name) && self.0.len() > PODS_MAX {
-                violations.push(format!("at revision {}: {:?} exceed a quota of {PODS_MAX}", event.revision, self.0));
+                violations.push(format!(
+                    "at revision {}: {:?} exceed a quota of {PODS_MAX}",
+                    event.revision, self.0
+                ));
             }
         }
     }

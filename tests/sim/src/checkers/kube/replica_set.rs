@@ -17,7 +17,9 @@ pub struct ReplicaSet {
 impl Checker for ReplicaSet {
     fn committed(&mut self, entry: &CommittedEntry<'_>, violations: &mut Vec<String>) {
         for event in &entry.applied.events {
-            let Some(pod) = objects::object(event, PODS).filter(|pod| pod.metadata.labels.app == ADOPTER) else {
+            let Some(pod) =
+                objects::object(event, PODS).filter(|pod| pod.metadata.labels.app == ADOPTER)
+            else {
                 continue;
             };
             let before = self.pods.values().filter(|alive| **alive).count();

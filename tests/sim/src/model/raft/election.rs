@@ -89,15 +89,18 @@ impl Raft {
     pub fn has_quorum(&self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let since = self.now_us.saturating_sub(self.timing.election_us.0);
-        self.config.quorum(|id| id == self.id || leader.peers.get(&id).is_some_and(|peer| peer.heard_us >= since))
+        self.config.quorum(|id| {
+            id == self.id || leader.peers.get(&id).is_some_and(|peer| peer.heard_us >= since)
+        })
     }
 
     /// Steps down when no quorum has answered for long.
     pub(super) fn check_quorum(&mut self) {
         let Role::Leader(leader) = &self.role else { return };
         let since = self.now_us.saturating_sub(2 * self.timing.election_us.1);
-        let heard =
-            self.config.quorum(|id| id == self.id || leader.peers.get(&id).is_some_and(|peer| peer.heard_us >= since));
+        let heard = self.config.quorum(|id| {
+            id == self.id || leader.peers.get(&id).is_some_and(|peer| peer.heard_us >= since)
+        });
         if !heard {
             self.follow(self.term, None);
         }

@@ -97,7 +97,13 @@ impl Raft {
                 } else if even_if_empty {
                     // A peer that waits for a snapshot needs heartbeats too.
                     let prev = LogId::default();
-                    let beat = Body::Append { term: self.term, prev, entries: Vec::new(), commit: 0, round };
+                    let beat = Body::Append {
+                        term: self.term,
+                        prev,
+                        entries: Vec::new(),
+                        commit: 0,
+                        round,
+                    };
                     messages.push((*id, Some(beat)));
                 }
                 continue;
@@ -126,7 +132,14 @@ impl Raft {
         }
     }
 
-    pub(super) fn on_appended(&mut self, from: MemberId, term: u64, matched: Option<u64>, hint: u64, round: u64) {
+    pub(super) fn on_appended(
+        &mut self,
+        from: MemberId,
+        term: u64,
+        matched: Option<u64>,
+        hint: u64,
+        round: u64,
+    ) {
         let now_us = self.now_us;
         let last = self.log.last().index;
         let Role::Leader(leader) = &mut self.role else { return };
@@ -166,7 +179,13 @@ impl Raft {
             .config
             .voters
             .iter()
-            .map(|id| if *id == self.id { self.durable } else { leader.peers.get(id).map_or(0, |peer| peer.matched) })
+            .map(|id| {
+                if *id == self.id {
+                    self.durable
+                } else {
+                    leader.peers.get(id).map_or(0, |peer| peer.matched)
+                }
+            })
             .collect();
         matched.sort_unstable_by(|a, b| b.cmp(a));
         let Some(mut agreed) = matched.get(matched.len() / 2).copied() else { return };
@@ -223,9 +242,11 @@ impl Raft {
         let peers = &leader.peers;
         let id = self.id;
         let config = &self.config;
-        let confirmed =
-            |round: u64| config.quorum(|i| i == id || peers.get(&i).is_some_and(|peer| peer.round >= round));
-        let ready: Vec<(u64, u64, Reader)> = leader.reads.extract_if(.., |(round, _, _)| confirmed(*round)).collect();
+        let confirmed = |round: u64| {
+            config.quorum(|i| i == id || peers.get(&i).is_some_and(|peer| peer.round >= round))
+        };
+        let ready: Vec<(u64, u64, Reader)> =
+            leader.reads.extract_if(.., |(round, _, _)| confirmed(*round)).collect();
         leader.confirmed = ready.last().map(|(_, index, _)| *index).or(leader.confirmed);
         for (_, index, reader) in ready {
             self.answer(reader, Some(index));

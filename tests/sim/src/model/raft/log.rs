@@ -30,7 +30,9 @@ impl Log {
     }
 
     fn slot(&self, index: u64) -> Option<usize> {
-        usize::try_from(index.checked_sub(self.base.index + 1)?).ok().filter(|slot| *slot < self.entries.len())
+        usize::try_from(index.checked_sub(self.base.index + 1)?)
+            .ok()
+            .filter(|slot| *slot < self.entries.len())
     }
 
     /// An entry.
@@ -40,7 +42,11 @@ impl Log {
 
     /// The id of the entry at an index, when it is known.
     pub fn id_at(&self, index: u64) -> Option<LogId> {
-        if index == self.base.index { Some(self.base) } else { self.get(index).map(|entry| entry.id) }
+        if index == self.base.index {
+            Some(self.base)
+        } else {
+            self.get(index).map(|entry| entry.id)
+        }
     }
 
     /// At most `max` entries from an index on.

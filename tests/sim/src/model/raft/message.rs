@@ -112,7 +112,9 @@ impl Body {
             Self::Vote { term, last } => ("vote?", *term, last.index),
             Self::Voted { term, granted } => ("voted", *term, u64::from(*granted)),
             Self::Append { term, entries, .. } if entries.is_empty() => ("beat", *term, 0),
-            Self::Append { term, prev, entries, .. } => ("append", *term, prev.index + entries.len() as u64),
+            Self::Append { term, prev, entries, .. } => {
+                ("append", *term, prev.index + entries.len() as u64)
+            }
             Self::Appended { term, matched, hint, .. } => match matched {
                 Some(matched) => ("appended", *term, *matched),
                 None => ("mismatch", *term, *hint),

@@ -231,7 +231,9 @@ impl Raft {
             Body::Append { term, prev, entries, commit, round } => {
                 self.on_append(from, term, prev, entries, commit, round);
             }
-            Body::Appended { term, matched, hint, round } => self.on_appended(from, term, matched, hint, round),
+            Body::Appended { term, matched, hint, round } => {
+                self.on_appended(from, term, matched, hint, round)
+            }
             Body::Snapshot { term, checkpoint, claimed, round } => {
                 self.on_snapshot(from, term, *checkpoint, claimed, round);
             }
@@ -245,7 +247,8 @@ impl Raft {
     /// Everything up to this write is on the disk.
     pub fn synced(&mut self, number: u64) {
         self.synced = self.synced.max(number);
-        let due: Vec<(u64, Waiting)> = self.waiting.extract_if(.., |(at, _)| *at <= number).collect();
+        let due: Vec<(u64, Waiting)> =
+            self.waiting.extract_if(.., |(at, _)| *at <= number).collect();
         for (_, waiting) in due {
             self.release(waiting);
         }

@@ -40,7 +40,10 @@ impl Raft {
         self.append_entries(entries);
         self.commit_to(commit.min(matched));
         self.when_synced(Waiting::Durable { term, index: matched });
-        self.when_synced(Waiting::Send(from, Body::Appended { term, matched: Some(matched), hint: 0, round }));
+        self.when_synced(Waiting::Send(
+            from,
+            Body::Appended { term, matched: Some(matched), hint: 0, round },
+        ));
     }
 
     /// Tells the sender of a stale message the current term. The sender may lead in it by now and has begun to count
@@ -61,7 +64,9 @@ impl Raft {
     fn append_entries(&mut self, entries: Vec<Arc<Entry>>) {
         let mut fresh = Vec::new();
         for entry in entries {
-            if entry.id.index <= self.log.base().index || self.log.id_at(entry.id.index) == Some(entry.id) {
+            if entry.id.index <= self.log.base().index
+                || self.log.id_at(entry.id.index) == Some(entry.id)
+            {
                 continue;
             }
             if self.log.get(entry.id.index).is_some() {

@@ -52,22 +52,31 @@ impl Availability {
             self.majority_since_us = now_us;
         }
 
-        let running: Vec<ProcessId> =
-            world.machines.values().filter_map(|machine| Some(machine.process.as_ref()?.id)).collect();
+        let running: Vec<ProcessId> = world
+            .machines
+            .values()
+            .filter_map(|machine| Some(machine.process.as_ref()?.id))
+            .collect();
         self.probes.retain(|process, _| running.contains(process));
         for process in running {
             let probes = self.probes.entry(process).or_default();
             probes.advance(world, process.0);
             let waited_us = |since_us: u64| now_us - since_us.max(probes.served_us);
             if probes.ready_since_us.is_some_and(|since_us| waited_us(since_us) > READY_LIMIT_US) {
-                let text =
-                    format!("it is ready, and has answered no read for {READY_LIMIT_US} us; {}", world.describe());
+                let text = format!(
+                    "it is ready, and has answered no read for {READY_LIMIT_US} us; {}",
+                    world.describe()
+                );
                 world.monitor.report(process, "ready implies serving", text);
             }
-            if self.majority.contains(&process) && waited_us(self.majority_since_us) > MAJORITY_LIMIT_US {
+            if self.majority.contains(&process)
+                && waited_us(self.majority_since_us) > MAJORITY_LIMIT_US
+            {
                 let machines: Vec<u64> = self.majority.iter().map(|(id, _)| *id).collect();
-                let text =
-                    format!("it has not served in {MAJORITY_LIMIT_US} us among {machines:?}; {}", world.describe());
+                let text = format!(
+                    "it has not served in {MAJORITY_LIMIT_US} us among {machines:?}; {}",
+                    world.describe()
+                );
                 world.monitor.report(process, "a connected majority serves", text);
             }
         }
@@ -76,7 +85,8 @@ impl Availability {
     /// Whether each member that should serve has done so since this time.
     pub(super) fn have_served_since(&self, since_us: u64) -> bool {
         self.probes.iter().all(|(process, probes)| {
-            probes.served_us >= since_us || (probes.ready_since_us.is_none() && !self.majority.contains(process))
+            probes.served_us >= since_us
+                || (probes.ready_since_us.is_none() && !self.majority.contains(process))
         })
     }
 }
@@ -93,7 +103,9 @@ impl Probes {
         }
 
         let is_paused = world.machines[&id].paused_until_us > 0;
-        let Some(store) = world.cluster.get(id).filter(|store| !is_paused && store.status().borrow().ready) else {
+        let Some(store) =
+            world.cluster.get(id).filter(|store| !is_paused && store.status().borrow().ready)
+        else {
             self.ready_since_us = None;
             return;
         };
@@ -115,17 +127,25 @@ impl Probes {
 fn connected_majority(injector: &Injector) -> BTreeSet<ProcessId> {
     let Injector { world, quorums, .. } = injector;
     let working = injector.working();
-    let running = || world.machines.values().filter(|machine| machine.process.is_some()).map(|machine| machine.id);
+    let running = || {
+        world
+            .machines
+            .values()
+            .filter(|machine| machine.process.is_some())
+            .map(|machine| machine.id)
+    };
     for first in working.keys() {
-        let (side, rest): (Vec<u64>, Vec<u64>) = running().partition(|id| are_linked(world, *first, *id));
+        let (side, rest): (Vec<u64>, Vec<u64>) =
+            running().partition(|id| are_linked(world, *first, *id));
         let is_closed = side.iter().all(|a| {
             side.iter().all(|b| are_linked(world, *a, *b))
                 && rest.iter().all(|b| world.network.is_cut(*a, *b) && world.network.is_cut(*b, *a))
         });
         let members = side.iter().filter_map(|id| working.get(id).copied()).collect();
         if is_closed && quorums.is_quorum(world, &members) {
-            let voters =
-                side.iter().filter(|id| working.get(id).is_some_and(|member| quorums.is_voter(world, *member)));
+            let voters = side.iter().filter(|id| {
+                working.get(id).is_some_and(|member| quorums.is_voter(world, *member))
+            });
             return voters.map(|id| (*id, world.machines[id].starts)).collect();
         }
     }

@@ -23,7 +23,13 @@ impl DiskCopy {
     pub(super) fn of(machine: &Machine, member: u64) -> Self {
         let log = machine.lock_disk().durable.clone();
         let last_index = log.last_index().max(machine.files.applied().index);
-        Self { member, log, state: machine.files.flushed(), directory: DirectoryCopy::of(&machine.folder), last_index }
+        Self {
+            member,
+            log,
+            state: machine.files.flushed(),
+            directory: DirectoryCopy::of(&machine.folder),
+            last_index,
+        }
     }
 
     /// Restores the disk of a machine without a process.
@@ -39,7 +45,8 @@ pub(super) fn delete_except(machine: &Machine, kept: &[&str]) {
     for entry in fs::read_dir(&machine.folder).expect("a data directory") {
         let path = entry.expect("an entry").path();
         if !kept.iter().any(|name| path.ends_with(name)) {
-            let deleted = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+            let deleted =
+                if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
             deleted.expect("a writable data directory");
         }
     }

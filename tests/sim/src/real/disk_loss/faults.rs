@@ -17,8 +17,16 @@ use crate::workloads::objects::{object, propose};
 /// One row each. A machine that a fault stops is started again when the fault's length has passed.
 pub static ALL: &[Fault<Injector>] = &[
     Fault { name: "halves", begin: |i, r, us| faults::halves(&mut i.world, r, us), end: reconnect },
-    Fault { name: "one way", begin: |i, r, us| faults::one_way(&mut i.world, r, us), end: reconnect },
-    Fault { name: "leader alone", begin: |i, r, us| faults::leader_alone(&mut i.world, r, us), end: reconnect },
+    Fault {
+        name: "one way",
+        begin: |i, r, us| faults::one_way(&mut i.world, r, us),
+        end: reconnect,
+    },
+    Fault {
+        name: "leader alone",
+        begin: |i, r, us| faults::leader_alone(&mut i.world, r, us),
+        end: reconnect,
+    },
     Fault { name: "bridge", begin: |i, r, us| faults::bridge(&mut i.world, r, us), end: reconnect },
     Fault { name: "one alone", begin: one_alone, end: reconnect },
     Fault { name: "crash one", begin: crash_one, end: |_, _| {} },
@@ -30,12 +38,24 @@ pub static ALL: &[Fault<Injector>] = &[
     Fault { name: "partly deleted disks", begin: partly_delete_disks, end: |_, _| {} },
     Fault { name: "restored disks", begin: restore_disks, end: |_, _| {} },
     Fault { name: "full disks", begin: fill_disks, end: |i, _| make_room(i) },
-    Fault { name: "reset the only founder", begin: |i, r, _| i.reset_only_founder(r), end: |_, _| {} },
-    Fault { name: "a majority may be lost", begin: |i, _, _| i.may_lose_majority = true, end: |_, _| {} },
+    Fault {
+        name: "reset the only founder",
+        begin: |i, r, _| i.reset_only_founder(r),
+        end: |_, _| {},
+    },
+    Fault {
+        name: "a majority may be lost",
+        begin: |i, _, _| i.may_lose_majority = true,
+        end: |_, _| {},
+    },
     Fault { name: "join", begin: join, end: |_, _| {} },
     Fault { name: "replace", begin: join, end: remove },
     Fault { name: "membership", begin: membership, end: |_, _| {} },
-    Fault { name: "transfer", begin: |i, r, us| faults::transfer(&mut i.world, r, us), end: |_, _| {} },
+    Fault {
+        name: "transfer",
+        begin: |i, r, us| faults::transfer(&mut i.world, r, us),
+        end: |_, _| {},
+    },
     Fault { name: "writes", begin: writes, end: |_, _| {} },
     Fault { name: "wait for service", begin: |i, _, _| i.wait_for(Wait::Service), end: |_, _| {} },
     Fault { name: "wait for calm", begin: |i, _, _| i.wait_for(Wait::Calm), end: |_, _| {} },
@@ -44,8 +64,16 @@ pub static ALL: &[Fault<Injector>] = &[
 /// Five voters and a replacement. More machines only make a world slower.
 const MACHINES_MAX: usize = 6;
 /// What a partial deletion leaves.
-const REMAINS: [&[&str]; 8] =
-    [&[IDENTITY], &[IDENTITY], &[IDENTITY], &[LOG], &[STATE], &[IDENTITY, LOG], &[IDENTITY, STATE], &[LOG, STATE]];
+const REMAINS: [&[&str]; 8] = [
+    &[IDENTITY],
+    &[IDENTITY],
+    &[IDENTITY],
+    &[LOG],
+    &[STATE],
+    &[IDENTITY, LOG],
+    &[IDENTITY, STATE],
+    &[LOG, STATE],
+];
 /// More entries than a new leader writes by itself, so that a truncated log ends before its former end.
 const WRITES: u64 = 8;
 
@@ -123,7 +151,8 @@ fn restore_disks(injector: &mut Injector, rng: &mut Rng, length_us: u64) {
 /// Some disks have no room at all, and others are within their reserve.
 fn fill_disks(injector: &mut Injector, rng: &mut Rng, _: u64) {
     for id in some_machines(injector, rng) {
-        let free_bytes = if rng.permille(750) { 0 } else { injector.world.settings.limits.reserve_bytes / 2 };
+        let free_bytes =
+            if rng.permille(750) { 0 } else { injector.world.settings.limits.reserve_bytes / 2 };
         injector.machine(id).set_free_bytes(free_bytes);
         injector.full.insert(id);
         injector.world.record(id, "has free bytes", free_bytes, 0);
@@ -147,7 +176,9 @@ fn remove(injector: &mut Injector, rng: &mut Rng) {
     if members.len() > 3 {
         let member = members[rng.index(members.len() - 1)];
         note_command(injector);
-        injector.world.administer(rng, move |node| async move { node.remove(member, deadline()).await });
+        injector
+            .world
+            .administer(rng, move |node| async move { node.remove(member, deadline()).await });
     }
 }
 
@@ -169,7 +200,8 @@ fn writes(injector: &mut Injector, rng: &mut Rng, _: u64) {
         for number in 0..WRITES {
             let key = Bytes::from_static(b"/registry/core/configmaps/default/burst");
             let action = Action::Put(object(&format!("burst-{}", rng.draw())));
-            let command = Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action });
+            let command =
+                Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action });
             let cluster = world.cluster.clone();
             let store = store.clone();
             world.cluster.spawner.spawn(WORLD, async move {

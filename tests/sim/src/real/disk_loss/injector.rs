@@ -100,7 +100,8 @@ impl Injector {
     /// The member id of each machine whose log has begun, and which has lost nothing under that id.
     pub(super) fn sound(&self) -> BTreeMap<u64, u64> {
         let machines = self.world.machines.values();
-        let sound = machines.filter(|machine| !machine.is_removed && !machine.is_damaged && machine.has_log());
+        let sound = machines
+            .filter(|machine| !machine.is_removed && !machine.is_damaged && machine.has_log());
         sound.filter_map(|machine| Some((machine.id, machine.member_id()?))).collect()
     }
 
@@ -116,7 +117,11 @@ impl Injector {
 
     /// Whether the sound members are a quorum, not counting those of these machines.
     pub(super) fn has_quorum_without(&self, machines: &[u64]) -> bool {
-        let members = self.sound().into_iter().filter(|(id, _)| !machines.contains(id)).map(|(_, member)| member);
+        let members = self
+            .sound()
+            .into_iter()
+            .filter(|(id, _)| !machines.contains(id))
+            .map(|(_, member)| member);
         self.quorums.is_quorum(&self.world, &members.collect())
     }
 
@@ -126,10 +131,13 @@ impl Injector {
         let is_settled = |id: &u64| {
             ids.iter().all(|other| are_linked(&self.world, *id, *other))
                 && self.world.status(*id).is_some_and(|status| {
-                    status.ready && status.members.iter().all(|member| member.kind != MemberKind::Leaving)
+                    status.ready
+                        && status.members.iter().all(|member| member.kind != MemberKind::Leaving)
                 })
         };
-        self.world.now_us() >= self.commands_end_us && self.working().len() == ids.len() && ids.iter().all(is_settled)
+        self.world.now_us() >= self.commands_end_us
+            && self.working().len() == ids.len()
+            && ids.iter().all(is_settled)
     }
 
     pub(super) fn wait_for(&mut self, wait: Wait) {
@@ -160,7 +168,14 @@ impl Injector {
     }
 
     /// Stops a sound machine, whose disk is about to lose data.
-    fn begin_loss(&mut self, id: u64, is_log_lost: bool, witness: Option<u64>, rng: &mut Rng, length_us: u64) {
+    fn begin_loss(
+        &mut self,
+        id: u64,
+        is_log_lost: bool,
+        witness: Option<u64>,
+        rng: &mut Rng,
+        length_us: u64,
+    ) {
         let member = self.sound()[&id];
         let loss = Loss {
             member,
@@ -172,7 +187,8 @@ impl Injector {
         };
         self.losses.insert(id, loss);
         self.has_lost_data = true;
-        let lost = self.losses.values().filter(|loss| loss.is_log_lost).map(|loss| loss.member).collect();
+        let lost =
+            self.losses.values().filter(|loss| loss.is_log_lost).map(|loss| loss.member).collect();
         self.quorums.note_lost_logs(&self.world, &lost);
         self.crash(id, rng, length_us);
         self.machine(id).is_damaged = true;
@@ -185,7 +201,9 @@ impl Injector {
             true => kept.contains(&IDENTITY) || kept.contains(&LOG),
             false => machine.has_log() || (machine.is_damaged && machine.member_id().is_some()),
         };
-        if self.may_lose(id) && self.world.machines.values().any(|machine| machine.is_first && keeps_trace(machine)) {
+        if self.may_lose(id)
+            && self.world.machines.values().any(|machine| machine.is_first && keeps_trace(machine))
+        {
             self.begin_loss(id, !kept.contains(&LOG), None, rng, length_us);
             delete_except(self.machine(id), kept);
             self.world.record(id, "loses all files but", kept.len() as u64, 0);
@@ -202,13 +220,21 @@ impl Injector {
         }
         let machines = &self.world.machines;
         let is_known = |other: &u64| {
-            !machines[&id].is_first || machines[other].is_first || machines[&id].member_list.contains(other)
+            !machines[&id].is_first
+                || machines[other].is_first
+                || machines[&id].member_list.contains(other)
         };
-        let others: Vec<u64> = self.working().into_keys().filter(|other| *other != id).filter(is_known).collect();
+        let others: Vec<u64> =
+            self.working().into_keys().filter(|other| *other != id).filter(is_known).collect();
         let mut choices = Vec::new();
         for copy in self.copies.get(&id).into_iter().flatten() {
-            let saw_more =
-                |other: &u64| self.witnesses.saw_more((*other, machines[other].starts), copy.member, copy.last_index);
+            let saw_more = |other: &u64| {
+                self.witnesses.saw_more(
+                    (*other, machines[other].starts),
+                    copy.member,
+                    copy.last_index,
+                )
+            };
             let witnesses: Vec<u64> = others.iter().copied().filter(saw_more).collect();
             choices.extend(rng.pick(&witnesses).map(|witness| (copy, *witness)));
         }
@@ -217,7 +243,10 @@ impl Injector {
             1 => choices.last(),
             _ => rng.pick(&choices),
         };
-        let Some((copy, witness)) = choice.map(|(copy, witness)| ((*copy).clone(), *witness)) else { return };
+        let Some((copy, witness)) = choice.map(|(copy, witness)| ((*copy).clone(), *witness))
+        else {
+            return;
+        };
 
         self.begin_loss(id, false, Some(witness), rng, length_us);
         self.restore_copy(id, &copy);
@@ -273,15 +302,26 @@ impl Injector {
         let now_us = self.world.now_us();
         for (id, mut loss) in std::mem::take(&mut self.losses) {
             let machine = &self.world.machines[&id];
-            if let Some(earlier) = machine.member_id().filter(|member| *member < loss.lowest_id && machine.is_removed) {
-                let text = format!("member {} took its earlier id {earlier}, and has left as removed", loss.member);
-                self.world.monitor.report((id, machine.starts), "a member that lost data rejoins", text);
+            if let Some(earlier) =
+                machine.member_id().filter(|member| *member < loss.lowest_id && machine.is_removed)
+            {
+                let text = format!(
+                    "member {} took its earlier id {earlier}, and has left as removed",
+                    loss.member
+                );
+                self.world.monitor.report(
+                    (id, machine.starts),
+                    "a member that lost data rejoins",
+                    text,
+                );
             }
 
             let status = self.world.status(id);
             let machine = self.machine(id);
             if machine.is_forked
-                || !status.as_ref().is_some_and(|status| status.ready && status.applied_index >= loss.committed)
+                || !status
+                    .as_ref()
+                    .is_some_and(|status| status.ready && status.applied_index >= loss.committed)
             {
                 loss.behind_us = now_us;
             }
@@ -291,7 +331,10 @@ impl Injector {
                 self.world.record(id, "is sound", u64::from(has_new_id), 0);
                 continue;
             }
-            if machine.is_fenced() || machine.is_removed || has_run_for(machine, now_us, WITNESS_NEEDED_US) {
+            if machine.is_fenced()
+                || machine.is_removed
+                || has_run_for(machine, now_us, WITNESS_NEEDED_US)
+            {
                 loss.witness = None;
             }
             self.losses.insert(id, loss);
@@ -301,7 +344,11 @@ impl Injector {
         for id in self.sound().into_keys() {
             let machine = &self.world.machines[&id];
             if machine.is_fenced() {
-                self.world.monitor.report((id, machine.starts), "sound data is kept", "it is fenced".to_owned());
+                self.world.monitor.report(
+                    (id, machine.starts),
+                    "sound data is kept",
+                    "it is fenced".to_owned(),
+                );
             }
         }
     }

@@ -41,20 +41,28 @@ impl Quorums {
                 let applied = machine.files.applied();
                 if applied.index > self.committed {
                     self.committed = applied.index;
-                    self.voters = applied_voters(&applied).expect("a position that the member wrote");
+                    self.voters =
+                        applied_voters(&applied).expect("a position that the member wrote");
                     self.founding = self.founding.take().or_else(|| first_entry(machine));
                 }
             }
         }
 
         let Some(founding) = &self.founding else { return };
-        let second = machines(world).find(|machine| first_entry(machine).is_some_and(|entry| entry != founding));
+        let second = machines(world)
+            .find(|machine| first_entry(machine).is_some_and(|entry| entry != founding));
         if let Some(process) = second.map(|machine| (machine.id, machine.starts)) {
-            world.monitor.report(process, "one founding", "its log begins with another founding".to_owned());
+            world.monitor.report(
+                process,
+                "one founding",
+                "its log begins with another founding".to_owned(),
+            );
         }
         if self.final_index.is_some_and(|index| self.committed > index) {
-            let text =
-                format!("entry {} was committed after most of {:?} had lost their logs", self.committed, self.voters);
+            let text = format!(
+                "entry {} was committed after most of {:?} had lost their logs",
+                self.committed, self.voters
+            );
             world.monitor.report((0, 0), "a cluster without a majority waits", text);
         }
     }
@@ -64,7 +72,8 @@ impl Quorums {
         let mut possible = BTreeSet::from([self.voters.clone()]);
         for machine in machines(world) {
             for (index, record) in machine.lock_disk().written.records.range(self.committed + 1..) {
-                possible.extend(logged_voters(*index, record).expect("a record that the member wrote"));
+                possible
+                    .extend(logged_voters(*index, record).expect("a record that the member wrote"));
             }
         }
         possible
@@ -73,7 +82,10 @@ impl Quorums {
     /// Whether these members are a quorum, however a change of the membership ends.
     pub(super) fn is_quorum(&self, world: &World, members: &BTreeSet<u64>) -> bool {
         self.committed > 0
-            && self.possible_voters(world).iter().all(|voters| is_majority(voters, |id| members.contains(id)))
+            && self
+                .possible_voters(world)
+                .iter()
+                .all(|voters| is_majority(voters, |id| members.contains(id)))
     }
 
     /// Whether a member votes, and is not about to lose its vote.
@@ -83,7 +95,10 @@ impl Quorums {
 
     /// These members are about to be without their logs. If no quorum is left, no new entry may be committed.
     pub(super) fn note_lost_logs(&mut self, world: &World, lost: &BTreeSet<u64>) {
-        let has_quorum = self.possible_voters(world).iter().any(|voters| is_majority(voters, |id| !lost.contains(id)));
+        let has_quorum = self
+            .possible_voters(world)
+            .iter()
+            .any(|voters| is_majority(voters, |id| !lost.contains(id)));
         if !has_quorum && self.final_index.is_none() {
             let ends = machines(world).map(|machine| machine.lock_disk().written.last_index());
             self.final_index = Some(ends.fold(self.committed, u64::max));

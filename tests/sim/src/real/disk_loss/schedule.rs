@@ -6,14 +6,21 @@ use super::faults;
 use crate::common::fault::ScheduledFault;
 use crate::common::rng::Rng;
 
-const PARTITIONS: &[&str] = &["leader alone", "leader alone", "one alone", "halves", "one way", "bridge"];
-const DISKS: &[&str] = &["empty disks", "partly deleted disks", "restored disks", "restored disks", "full disks"];
-const PROCESSES: &[&str] = &["crash one", "crash one", "crash the leader", "crash all", "pause the followers"];
+const PARTITIONS: &[&str] =
+    &["leader alone", "leader alone", "one alone", "halves", "one way", "bridge"];
+const DISKS: &[&str] =
+    &["empty disks", "partly deleted disks", "restored disks", "restored disks", "full disks"];
+const PROCESSES: &[&str] =
+    &["crash one", "crash one", "crash the leader", "crash all", "pause the followers"];
 const MEMBERS: &[&str] = &["replace", "replace", "join", "membership", "transfer"];
 
 /// Subsets whose faults interact most, which half of the worlds take: names, and in how many of a thousand phases one of them happens.
 const THEMES: &[&[(&[&str], u64)]] = &[
-    &[(&["crash all"], 800), (&["empty disks", "empty disks", "partly deleted disks"], 700), (&["slow starts"], 500)],
+    &[
+        (&["crash all"], 800),
+        (&["empty disks", "empty disks", "partly deleted disks"], 700),
+        (&["slow starts"], 500),
+    ],
     &[(&["leader alone"], 900), (&["restored disks"], 500)],
     &[(&["leader alone", "one alone"], 900), (&["partly deleted disks"], 500)],
     &[(&["crash one", "one alone"], 1000), (&["replace"], 500)],
@@ -62,7 +69,12 @@ pub fn draw(rng: &mut Rng, founders: u64) -> Vec<ScheduledFault> {
 impl Schedule<'_> {
     fn add(&mut self, name: &str, after_us: u64, length_us: u64) {
         let kind = faults::ALL.iter().position(|fault| fault.name == name).expect("a fault's name");
-        self.faults.push(ScheduledFault { at_us: self.now_us + after_us, length_us, kind, seed: self.rng.draw() });
+        self.faults.push(ScheduledFault {
+            at_us: self.now_us + after_us,
+            length_us,
+            kind,
+            seed: self.rng.draw(),
+        });
     }
 
     /// Adds a fault that nothing overlaps.
@@ -98,7 +110,11 @@ impl Schedule<'_> {
             }
             let name = names[self.rng.index(names.len())];
             let lasts = PARTITIONS.contains(&name) || name == "full disks";
-            let after_us = if lasts { 0 } else { [0, 0, 150_000, self.rng.below(phase_us / 2)][self.rng.index(4)] };
+            let after_us = if lasts {
+                0
+            } else {
+                [0, 0, 150_000, self.rng.below(phase_us / 2)][self.rng.index(4)]
+            };
             let rest_us = phase_us - after_us;
             let length_us = match name {
                 "replace" => rest_us / 3,

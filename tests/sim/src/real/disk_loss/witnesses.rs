@@ -38,11 +38,12 @@ impl Witnesses {
         let follows = |id: &u64| {
             are_linked(world, leader, *id)
                 && led.members.iter().any(|member| member.id == working[id])
-                && world
-                    .status(*id)
-                    .is_some_and(|status| status.ready && (status.term, status.leader) == (led.term, led.leader))
+                && world.status(*id).is_some_and(|status| {
+                    status.ready && (status.term, status.leader) == (led.term, led.leader)
+                })
         };
-        let processes = working.keys().copied().filter(follows).map(|id| (id, world.machines[&id].starts));
+        let processes =
+            working.keys().copied().filter(follows).map(|id| (id, world.machines[&id].starts));
         let group = (led.term, processes.collect());
         if group != self.group {
             self.group = group;
@@ -52,7 +53,11 @@ impl Witnesses {
         let now_us = world.now_us();
         for (id, _) in &self.group.1 {
             let index = world.machines[id].lock_disk().durable.last_index();
-            let applied = world.machines[id].files.applied().index.min(world.machines[&leader].files.applied().index);
+            let applied = world.machines[id]
+                .files
+                .applied()
+                .index
+                .min(world.machines[&leader].files.applied().index);
             // A leader without a quorum may know of no commit at all.
             if led.ready {
                 self.stored.push_back((now_us, working[id], index.min(applied)));

@@ -41,13 +41,19 @@ impl DiskLossWorld {
             queue.insert((fault.at_us, number, false), *fault);
             queue.insert((fault.end_us(length_us), number, true), *fault);
         }
-        Self { injector: Injector::new(world), availability: Availability::default(), queue, healed_us: 0 }
+        Self {
+            injector: Injector::new(world),
+            availability: Availability::default(),
+            queue,
+            healed_us: 0,
+        }
     }
 
     fn run_faults(&mut self) {
         let injector = &mut self.injector;
         while injector.wait.is_none()
-            && let Some(due) = self.queue.first_entry().filter(|due| due.key().0 <= injector.schedule_us)
+            && let Some(due) =
+                self.queue.first_entry().filter(|due| due.key().0 <= injector.schedule_us)
         {
             let ((.., ends), fault) = due.remove_entry();
             let kind = &faults::ALL[fault.kind];
@@ -69,13 +75,20 @@ impl DiskLossWorld {
             injector.world.network.end(machine.id, true);
         }
         for id in injector.world.ids() {
-            if injector.down_until_us.get(&id).is_none_or(|until_us| *until_us <= injector.schedule_us) {
+            if injector
+                .down_until_us
+                .get(&id)
+                .is_none_or(|until_us| *until_us <= injector.schedule_us)
+            {
                 injector.world.start(id);
             }
             let Some(status) = injector.world.status(id) else { continue };
             let list = &mut injector.machine(id).member_list;
-            if list.is_empty() || (status.ready && status.members.iter().any(|member| member.id == status.id)) {
-                *list = status.members.iter().map(|member| machine_at(&member.peer_address)).collect();
+            if list.is_empty()
+                || (status.ready && status.members.iter().any(|member| member.id == status.id))
+            {
+                *list =
+                    status.members.iter().map(|member| machine_at(&member.peer_address)).collect();
                 list.remove(&id);
                 injector.machine(id).list_position();
             }
@@ -87,7 +100,9 @@ impl DiskLossWorld {
         let Some((wait, since_us)) = injector.wait else { return };
         let waited_us = injector.world.now_us() - since_us;
         let is_over = match wait {
-            Wait::Service => self.availability.have_served_since(since_us) || waited_us > REJOIN_LIMIT_US,
+            Wait::Service => {
+                self.availability.have_served_since(since_us) || waited_us > REJOIN_LIMIT_US
+            }
             Wait::Calm => injector.is_calm() || waited_us > SETTLE_US,
             Wait::Founder => injector.sound().contains_key(&1) || injector.machine(1).is_removed,
         };
@@ -106,7 +121,9 @@ impl SimulatedWorld for DiskLossWorld {
 
     /// `end_us` is a time of the schedule.
     fn run_until(&mut self, end_us: u64) {
-        while (self.injector.schedule_us < end_us || self.injector.wait.is_some()) && !self.monitor().has_findings() {
+        while (self.injector.schedule_us < end_us || self.injector.wait.is_some())
+            && !self.monitor().has_findings()
+        {
             if self.injector.wait.is_none() {
                 self.injector.schedule_us += STEP_US;
             }
@@ -141,7 +158,8 @@ impl SimulatedWorld for DiskLossWorld {
         for id in injector.world.ids() {
             let machine = injector.machine(id);
             let mut others = sound.iter().filter(|other| **other != id);
-            let knows_one = others.any(|other| *other <= founders || machine.member_list.contains(other));
+            let knows_one =
+                others.any(|other| *other <= founders || machine.member_list.contains(other));
             if machine.is_first && machine.is_damaged && !knows_one {
                 machine.member_list.extend(&sound);
                 injector.world.crash(id, false);

@@ -31,17 +31,26 @@ impl Bandwidth {
     }
 
     /// Queues a frame, and returns the time until it has left.
-    pub(super) fn send(&mut self, id: ConnectionId, bytes: u64, now_us: u64, round_trip_us: u64) -> u64 {
+    pub(super) fn send(
+        &mut self,
+        id: ConnectionId,
+        bytes: u64,
+        now_us: u64,
+        round_trip_us: u64,
+    ) -> u64 {
         let link_us = self.link_busy_until_us.entry((id.0, id.1)).or_default();
         *link_us = now_us.max(*link_us) + bytes * 8 / self.mbit_per_s;
         if bytes < PART_BYTES as u64 {
             return QUEUE_US.min(*link_us - now_us);
         }
         let connection = self.connections.entry(id).or_default();
-        if connection.window_bytes == 0 || now_us > connection.busy_until_us + super::RESEND_US + round_trip_us {
+        if connection.window_bytes == 0
+            || now_us > connection.busy_until_us + super::RESEND_US + round_trip_us
+        {
             connection.window_bytes = INITIAL_WINDOW_BYTES;
         }
-        let paced_us = now_us.max(connection.busy_until_us) + bytes * round_trip_us / connection.window_bytes;
+        let paced_us =
+            now_us.max(connection.busy_until_us) + bytes * round_trip_us / connection.window_bytes;
         connection.window_bytes += bytes;
         connection.busy_until_us = paced_us.max(*link_us);
         connection.busy_until_us - now_us

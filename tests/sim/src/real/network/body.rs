@@ -22,7 +22,10 @@ pub(super) struct ReceivedBody {
 
 impl ReceivedBody {
     /// A body that receives these parts.
-    pub(super) fn new(parts: mpsc::UnboundedReceiver<BodyPart>, reset: Option<ResetOnDrop>) -> Self {
+    pub(super) fn new(
+        parts: mpsc::UnboundedReceiver<BodyPart>,
+        reset: Option<ResetOnDrop>,
+    ) -> Self {
         Self { parts, ended: false, reset }
     }
 }

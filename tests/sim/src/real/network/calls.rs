@@ -23,14 +23,16 @@ impl Network {
         let (request, body) = call.into_parts();
         let (response, responded) = oneshot::channel();
         let (response_body, parts) = mpsc::unbounded_channel();
-        let (stream, closed) = self.lock().open(client, server, lane, response_body, Some(response), request);
+        let (stream, closed) =
+            self.lock().open(client, server, lane, response_body, Some(response), request);
         tokio::spawn(send_body(self.clone(), stream, Direction::ToServer, body, closed));
         let reset = ResetOnDrop { network: self.clone(), stream };
         Box::pin(async move {
             match responded.await {
-                Ok(Ok(response)) => {
-                    Ok(PeerResponse::from_parts(response, Body::new(ReceivedBody::new(parts, Some(reset)))))
-                }
+                Ok(Ok(response)) => Ok(PeerResponse::from_parts(
+                    response,
+                    Body::new(ReceivedBody::new(parts, Some(reset))),
+                )),
                 Ok(Err(status)) => Err(status),
                 Err(_) => Err(Status::unavailable("the connection broke")),
             }
@@ -72,14 +74,18 @@ impl Network {
                     connections.deliver_to_server(number, part);
                     None
                 }
-                Frame::Body(Direction::ToClient, part) => connections.deliver_to_client(number, part),
+                Frame::Body(Direction::ToClient, part) => {
+                    connections.deliver_to_client(number, part)
+                }
                 Frame::Response(response) => {
                     connections.deliver_response(number, *response);
                     None
                 }
                 Frame::Refuse(why) => {
                     let mut stream = connections.streams.remove(&number);
-                    if let Some(response) = stream.as_mut().and_then(|stream| stream.response.take()) {
+                    if let Some(response) =
+                        stream.as_mut().and_then(|stream| stream.response.take())
+                    {
                         // The caller may have given up.
                         let _ = response.send(Err(Status::unavailable(why)));
                     }
@@ -96,8 +102,11 @@ impl Network {
     fn serve(self: &Arc<Self>, number: u64, server: ProcessId, request: http::request::Parts) {
         let (port, handle, parts, closed) = {
             let mut connections = self.lock();
-            let listener = connections.listeners.get(&server.0).filter(|listener| listener.start == server.1);
-            let Some((port, handle)) = listener.map(|listener| (listener.port.clone(), listener.handle.clone())) else {
+            let listener =
+                connections.listeners.get(&server.0).filter(|listener| listener.start == server.1);
+            let Some((port, handle)) =
+                listener.map(|listener| (listener.port.clone(), listener.handle.clone()))
+            else {
                 connections.send(number, Direction::ToClient, Frame::Refuse("connection refused"));
                 return;
             };
@@ -111,7 +120,11 @@ impl Network {
             let mut over = closed.clone();
             let answer = async {
                 let (response, body) = port(call).await.into_parts();
-                network.lock().send(number, Direction::ToClient, Frame::Response(Box::new(response)));
+                network.lock().send(
+                    number,
+                    Direction::ToClient,
+                    Frame::Response(Box::new(response)),
+                );
                 send_body(network.clone(), number, Direction::ToClient, body, closed).await;
             };
             tokio::select! {

@@ -196,7 +196,9 @@ impl Network {
         let removed = {
             let mut connections = self.lock();
             connections.starts.remove(&id);
-            connections.machines.insert(id, if lost_power { Reachability::Silent } else { Reachability::Answers });
+            connections
+                .machines
+                .insert(id, if lost_power { Reachability::Silent } else { Reachability::Answers });
             let noticed_us = if lost_power { KEEP_ALIVE_US } else { 0 };
             let streams = connections.streams_of(id);
             let (low, high) = connections.links.delay_us;
@@ -258,7 +260,8 @@ impl Network {
     /// Whether a machine refuses connections because nothing listens, and how long that answer takes, microseconds.
     pub fn is_refused(&self, from: u64, to: u64) -> (bool, u64) {
         let mut connections = self.lock();
-        let cut = connections.cut.contains_key(&(from, to)) || connections.cut.contains_key(&(to, from));
+        let cut =
+            connections.cut.contains_key(&(from, to)) || connections.cut.contains_key(&(to, from));
         let silent = connections.machines.get(&to) == Some(&Reachability::Silent);
         let (low, high) = connections.links.delay_us;
         match cut || silent {
@@ -282,16 +285,21 @@ impl Network {
                 .collect();
             let is_broken = |stream: &Stream| {
                 let (client, server) = (stream.client.0, stream.server.0);
-                long.iter().any(|(a, b)| (client, server) == (*a, *b) || (server, client) == (*a, *b))
+                long.iter()
+                    .any(|(a, b)| (client, server) == (*a, *b) || (server, client) == (*a, *b))
             };
-            let broken: Vec<u64> =
-                connections.streams.iter().filter(|(_, s)| is_broken(s)).map(|(number, _)| *number).collect();
+            let broken: Vec<u64> = connections
+                .streams
+                .iter()
+                .filter(|(_, s)| is_broken(s))
+                .map(|(number, _)| *number)
+                .collect();
             for (a, b) in &long {
                 connections.held.remove(&(*a, *b));
                 connections.held.remove(&(*b, *a));
-                connections
-                    .established
-                    .retain(|(from, to, _), ()| (*from, *to) != (*a, *b) && (*to, *from) != (*a, *b));
+                connections.established.retain(|(from, to, _), ()| {
+                    (*from, *to) != (*a, *b) && (*to, *from) != (*a, *b)
+                });
             }
             broken.iter().filter_map(|number| connections.streams.remove(number)).collect()
         };
@@ -314,7 +322,11 @@ impl Network {
 impl Connections {
     /// The streams from and to a machine.
     fn streams_of(&self, id: u64) -> Vec<u64> {
-        self.streams.iter().filter(|(_, s)| s.client.0 == id || s.server.0 == id).map(|(number, _)| *number).collect()
+        self.streams
+            .iter()
+            .filter(|(_, s)| s.client.0 == id || s.server.0 == id)
+            .map(|(number, _)| *number)
+            .collect()
     }
 
     /// Opens a stream and sends its request.
@@ -332,7 +344,8 @@ impl Connections {
         let (request_body, at_server) = mpsc::unbounded_channel();
         let (open, closed) = watch::channel(());
         let may_duplicate = MAY_DUPLICATE.iter().any(|name| request.uri.path().ends_with(name));
-        let duplicate = response.is_some() && may_duplicate && self.rng.permille(self.links.duplicate_permille);
+        let duplicate =
+            response.is_some() && may_duplicate && self.rng.permille(self.links.duplicate_permille);
         let server = (server, self.starts.get(&server).copied().unwrap_or(0));
         let stream = Stream {
             client,
@@ -414,7 +427,11 @@ impl Connections {
             && self.bandwidth.is_some()
             && data.len() > PART_BYTES
         {
-            self.send(number, direction, Frame::Body(direction, BodyPart::Data(data.split_to(PART_BYTES))));
+            self.send(
+                number,
+                direction,
+                Frame::Body(direction, BodyPart::Data(data.split_to(PART_BYTES))),
+            );
         }
         let Some(stream) = self.streams.get(&number) else { return };
         let (sender, receiver) = match direction {
@@ -433,17 +450,28 @@ impl Connections {
         let is_cut = self.cut.contains_key(&link);
         if is_request && is_new && (silent || is_cut || self.cut.contains_key(&(link.1, link.0))) {
             let at_us = self.now_us + CONNECT_US;
-            return self.push(at_us, number, Direction::ToClient, Frame::Refuse("connecting took too long"));
+            return self.push(
+                at_us,
+                number,
+                Direction::ToClient,
+                Frame::Refuse("connecting took too long"),
+            );
         }
         if is_cut {
             self.held.entry(link).or_default().push_back((number, direction, frame));
             return;
         }
         let (low, high) = self.links.delay_us;
-        let mut at_us = self.now_us + self.rng.between(low, high) + self.delayed_us.get(&link).unwrap_or(&0);
+        let mut at_us =
+            self.now_us + self.rng.between(low, high) + self.delayed_us.get(&link).unwrap_or(&0);
         if silent {
             // Keep-alive pings get no answer either.
-            return self.push(self.now_us + KEEP_ALIVE_US, number, Direction::ToClient, Frame::Reset);
+            return self.push(
+                self.now_us + KEEP_ALIVE_US,
+                number,
+                Direction::ToClient,
+                Frame::Reset,
+            );
         }
         if !is_request && self.starts.get(&receiver.0) != Some(&receiver.1) {
             // The process that runs there now does not know the connection, and resets it.

@@ -63,6 +63,9 @@ pub(super) async fn write_while_sink_hangs(target: &Target<'_>) -> Result<()> {
     target.observe().await?;
 
     let growth_mib = target.masters.peak_mib(target.master) - before_mib;
-    ensure!(growth_mib <= GROWTH_MIB_MAX, "the master grew by {growth_mib} MiB while the audit sink hung");
+    ensure!(
+        growth_mib <= GROWTH_MIB_MAX,
+        "the master grew by {growth_mib} MiB while the audit sink hung"
+    );
     Ok(())
 }

@@ -15,7 +15,10 @@ pub(super) async fn watch_one_key(target: &Target<'_>) -> Result<()> {
     let mut fleet = Vec::new();
     for _ in 0..CLIENTS {
         let client = target.dial(User::Admin, Api::Etcd).await?;
-        fleet.push((Stream::watch(&client, &watch).await.context("a new watch of the fleet")?, client));
+        fleet.push((
+            Stream::watch(&client, &watch).await.context("a new watch of the fleet")?,
+            client,
+        ));
     }
     target.observe().await?;
 

@@ -35,8 +35,9 @@ async fn keys_per_resource(masters: &Masters) -> Result<usize> {
 /// Writes the client's keys. They also leave the other accidents less memory to fill.
 pub(super) async fn fill_half_of_store(masters: &Masters, clients: &Clients<'_>) -> Result<()> {
     let count = RESOURCES * keys_per_resource(masters).await?;
-    let keys: Vec<_> =
-        (0..count).map(|index| format!("/{}/{}", prefix(index % RESOURCES), index / RESOURCES)).collect();
+    let keys: Vec<_> = (0..count)
+        .map(|index| format!("/{}/{}", prefix(index % RESOURCES), index / RESOURCES))
+        .collect();
     for batch in keys.chunks(TXN_KEYS) {
         clients.require(&grpc_verbs::put_keys(batch.to_vec(), VALUE_BYTES, 0)).await?;
     }
@@ -57,14 +58,16 @@ pub(super) async fn list_watch_and_write(target: &Target<'_>) -> Result<()> {
 
 async fn list(client: &Client, prefix: &str, count: usize) -> Result<()> {
     let message = async { Stream::open(client, &Api::Etcd.list(prefix)).await?.next().await };
-    let listed = RangeResponse::decode(message.await.context("the large client's list")?)?.kvs.len();
+    let listed =
+        RangeResponse::decode(message.await.context("the large client's list")?)?.kvs.len();
     ensure!(listed == count, "the large client's list has {listed} of {count} keys");
     Ok(())
 }
 
 async fn watch_and_write(client: &Client, prefix: &str) -> Result<()> {
     let (key, range_end) = api::key_range(prefix);
-    let watch = api::etcd_watch(WatchCreateRequest { key, range_end, prev_kv: true, ..Default::default() });
+    let watch =
+        api::etcd_watch(WatchCreateRequest { key, range_end, prev_kv: true, ..Default::default() });
     let mut events = Stream::watch(client, &watch).await.context("the large client's new watch")?;
 
     let write = async |number: usize| {

@@ -41,7 +41,11 @@ const GROWTH_LIMIT: Duration = Duration::from_secs(150);
 const KEY_BYTES: [usize; 2] = [36, 12_000];
 
 fn watch(target: &Target<'_>, api: Api, number: usize) -> Call {
-    watch_key(api, number, KEY_BYTES[target.options.draw(&format!("leaked keys of {api:?}"), KEY_BYTES.len())])
+    watch_key(
+        api,
+        number,
+        KEY_BYTES[target.options.draw(&format!("leaked keys of {api:?}"), KEY_BYTES.len())],
+    )
 }
 
 fn watch_key(api: Api, number: usize, width: usize) -> Call {
@@ -53,10 +57,15 @@ pub(super) async fn leak_etcd_watches(target: &Target<'_>) -> Result<()> {
     let count = target.memory_bytes() / WATCH_BYTES_MIN;
     let encode = move || {
         let mut requests = Vec::new();
-        (0..count).for_each(|number| requests.extend_from_slice(&watch_key(Api::Etcd, number, KEY_BYTES[0]).body));
+        (0..count).for_each(|number| {
+            requests.extend_from_slice(&watch_key(Api::Etcd, number, KEY_BYTES[0]).body)
+        });
         requests
     };
-    let call = Call { body: tokio::task::spawn_blocking(encode).await?.into(), ..watch(target, Api::Etcd, 0) };
+    let call = Call {
+        body: tokio::task::spawn_blocking(encode).await?.into(),
+        ..watch(target, Api::Etcd, 0)
+    };
     let client = target.dial(User::Admin, Api::Etcd).await?;
     let mut stream = Stream::open(&client, &call).await?;
 
@@ -81,7 +90,9 @@ pub(super) async fn leak_streams(target: &Target<'_>, api: Api) -> Result<()> {
     let current = Mutex::new(target.dial(User::Admin, api).await?);
     leak(target, target.memory_bytes() / STREAM_BYTES_MIN, async |number| {
         let mut current = current.lock().await;
-        if current.is_closed() || (api != Api::Etcd && number.is_multiple_of(STREAMS_PER_CONNECTION)) {
+        if current.is_closed()
+            || (api != Api::Etcd && number.is_multiple_of(STREAMS_PER_CONNECTION))
+        {
             *current = target.dial(User::Admin, api).await?;
         }
         let client = current.clone();
@@ -120,7 +131,10 @@ pub(super) async fn leak_tenant_watches(target: &Target<'_>) -> Result<()> {
         socket.set_nodelay(true)?;
         // A master takes the protocol from the first bytes, whatever TLS has negotiated.
         let mut socket = target.clients.credentials(User::Tenant).secure(socket).await?;
-        let request = format!("GET {} HTTP/1.1\r\nHost: {address}\r\n\r\n", watch(target, Api::Rest, number).path);
+        let request = format!(
+            "GET {} HTTP/1.1\r\nHost: {address}\r\n\r\n",
+            watch(target, Api::Rest, number).path
+        );
         socket.write_all(request.as_bytes()).await?;
         socket.flush().await?;
 
@@ -138,7 +152,11 @@ fn connection_count(target: &Target<'_>) -> usize {
     (target.memory_bytes() / CONNECTION_BYTES_MIN).min(descriptors / 10 * 9).min(CONNECTIONS_MAX)
 }
 
-async fn leak<T>(target: &Target<'_>, count: usize, open: impl AsyncFn(usize) -> Result<T>) -> Result<()> {
+async fn leak<T>(
+    target: &Target<'_>,
+    count: usize,
+    open: impl AsyncFn(usize) -> Result<T>,
+) -> Result<()> {
     let mut leak = Leak::new();
     for first in (0..count).step_by(BATCH) {
         for result in join_all((first..first + BATCH).map(|number| attempt(open(number)))).await {
@@ -181,7 +199,11 @@ impl<T> Leak<T> {
     }
 
     async fn hold(self, target: &Target<'_>) -> Result<()> {
-        println!("    the leaker opened {}, and {} attempts failed", self.opened.len(), self.refusals);
+        println!(
+            "    the leaker opened {}, and {} attempts failed",
+            self.opened.len(),
+            self.refusals
+        );
         ensure!(!self.opened.is_empty(), "the leaker was refused before it held anything");
         target.observe().await
     }

@@ -32,7 +32,8 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     let mut failed = Vec::new();
     while remaining.peek().is_some() {
         let audit_sink = WebhookServer::start(Behavior::Hang).await?;
-        let masters = Masters::found(options, |directory| audit::configure(directory, &audit_sink)).await?;
+        let masters =
+            Masters::found(options, |directory| audit::configure(directory, &audit_sink)).await?;
         let clients = Clients::new(&masters).await?;
         fixtures::create(options, &masters, &clients).await?;
         large_client::fill_half_of_store(&masters, &clients).await?;
@@ -41,8 +42,14 @@ pub(super) async fn run(options: &Options) -> Result<()> {
             let master = options.draw(&format!("master of {accident}"), VOTERS);
             let mut bystanders = Bystanders::default();
             bystanders.add(&clients, master, &[]).await?;
-            let target =
-                Target { options, masters: &masters, clients: &clients, master, bystanders, audit_sink: &audit_sink };
+            let target = Target {
+                options,
+                masters: &masters,
+                clients: &clients,
+                master,
+                bystanders,
+                audit_sink: &audit_sink,
+            };
 
             let findings = Box::pin(check(accident, &target)).await;
             if !findings.is_empty() {
@@ -78,7 +85,8 @@ async fn check(accident: Accident, target: &Target<'_>) -> Vec<String> {
     );
 
     let wait_limit_ms = if accident.has_wait_limit() { options.wait_limit_ms } else { None };
-    let mut findings = Vec::from_iter(masters.sample().and(result).err().map(|error| format!("{error:#}")));
+    let mut findings =
+        Vec::from_iter(masters.sample().and(result).err().map(|error| format!("{error:#}")));
     findings.extend(bystanders.findings(wait_limit_ms.map(Duration::from_millis)));
     findings.extend(clients.take_findings());
     findings

@@ -21,9 +21,13 @@ pub(super) async fn pause_watcher(target: &Target<'_>, api: Api) -> Result<()> {
     // The client's connection runs through a relay, which stops copying once the watches are open.
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let mut to_master = TcpStream::connect(target.masters.address(target.master, api)).await?;
-    let relay = async { tokio::io::copy_bidirectional(&mut listener.accept().await?.0, &mut to_master).await };
+    let relay = async {
+        tokio::io::copy_bidirectional(&mut listener.accept().await?.0, &mut to_master).await
+    };
     let open_watches = async {
-        let client = Client::connect(listener.local_addr()?, target.clients.credentials(User::Admin)).await?;
+        let client =
+            Client::connect(listener.local_addr()?, target.clients.credentials(User::Admin))
+                .await?;
         let watch = api.watch(NAMESPACE, "paused");
         try_join_all((0..WATCHES).map(|_| Stream::watch(&client, &watch))).await
     };

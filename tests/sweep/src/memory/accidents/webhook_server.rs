@@ -53,13 +53,18 @@ impl WebhookServer {
     pub(super) async fn start(behavior: Behavior) -> Result<Self> {
         let pair = rcgen::generate_simple_self_signed([Ipv4Addr::LOCALHOST.to_string()])?;
         let key = PrivateKeyDer::Pkcs8(pair.signing_key.serialize_der().into());
-        let config = ServerConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
-            .with_single_cert(vec![pair.cert.der().clone()], key)?;
+        let config =
+            ServerConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+                .with_safe_default_protocol_versions()?
+                .with_no_client_auth()
+                .with_single_cert(vec![pair.cert.der().clone()], key)?;
         let tls = TlsAcceptor::from(Arc::new(config));
-        let handler =
-            Arc::new(Handler { tls, behavior, was_called: AtomicBool::new(false), fail_calls: Notify::new() });
+        let handler = Arc::new(Handler {
+            tls,
+            behavior,
+            was_called: AtomicBool::new(false),
+            fail_calls: Notify::new(),
+        });
 
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let url = format!("https://{}/", listener.local_addr()?);
@@ -109,7 +114,8 @@ impl Handler {
             return Ok(Response::builder().status(StatusCode::BAD_REQUEST).body(String::new())?);
         };
 
-        let review: Value = serde_json::from_slice(&request.into_body().collect().await?.to_bytes())?;
+        let review: Value =
+            serde_json::from_slice(&request.into_body().collect().await?.to_bytes())?;
         let read = call.require(client).await;
         let mut response = json!({"uid": review["request"]["uid"], "allowed": read.is_ok()});
         if let Err(error) = read {

@@ -30,9 +30,14 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// An operator sends large writes at once. Its own webhook reads a ConfigMap for each, and all must be served.
 pub(super) async fn read_during_admission(target: &Target<'_>) -> Result<()> {
     let namespace = "reading-webhook";
-    target.clients.require(&Api::Rest.write(NAMESPACE, "settings", "x".repeat(SETTINGS_BYTES))).await?;
+    target
+        .clients
+        .require(&Api::Rest.write(NAMESPACE, "settings", "x".repeat(SETTINGS_BYTES)))
+        .await?;
     let read = Box::new(Api::Rest.read(NAMESPACE, "settings"));
-    let server = WebhookServer::start(Behavior::Read(target.dial(User::Tenant, Api::Rest).await?, read)).await?;
+    let server =
+        WebhookServer::start(Behavior::Read(target.dial(User::Tenant, Api::Rest).await?, read))
+            .await?;
     register(target, namespace, &server).await?;
 
     let operator = target.dial(User::Tenant, Api::Rest).await?;
@@ -42,7 +47,9 @@ pub(super) async fn read_during_admission(target: &Target<'_>) -> Result<()> {
     })
     .await?;
     let write = api::dry_run(namespace, LARGE_BYTES);
-    try_join_all((0..OPERATOR_WRITES).map(|_| write.require(&operator))).await.context("the operator")?;
+    try_join_all((0..OPERATOR_WRITES).map(|_| write.require(&operator)))
+        .await
+        .context("the operator")?;
     target.observe().await
 }
 
@@ -79,20 +86,35 @@ pub(super) async fn hang_conversion(target: &Target<'_>) -> Result<()> {
             "apiVersion": "sweep.example.com/v1", "kind": "Machine", "metadata": {"name": format!("m{number}")},
             "spec": {"text": "x".repeat(CUSTOM_OBJECT_BYTES)},
         });
-        clients.require(&Call::rest("create", Method::POST, collection("v1"), object.to_string())).await?;
+        clients
+            .require(&Call::rest("create", Method::POST, collection("v1"), object.to_string()))
+            .await?;
     }
 
     let patch = async |spec: Value| {
         let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{name}");
-        clients.require(&Call::rest("merge patch", Method::PATCH, path, json!({"spec": spec}).to_string())).await
+        clients
+            .require(&Call::rest(
+                "merge patch",
+                Method::PATCH,
+                path,
+                json!({"spec": spec}).to_string(),
+            ))
+            .await
     };
     let server = WebhookServer::start(Behavior::Hang).await?;
-    let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": client_config(&server)});
+    let webhook =
+        json!({"conversionReviewVersions": ["v1"], "clientConfig": client_config(&server)});
     let conversion = json!({"strategy": "Webhook", "webhook": webhook});
     patch(json!({"versions": [version("v1"), version("v2")], "conversion": conversion})).await?;
     target.masters.wait_until_current(target.master).await?;
 
-    keep_calling(target, &server, &Call::get("list", collection("v2") + "?limit=500&resourceVersion=0")).await?;
+    keep_calling(
+        target,
+        &server,
+        &Call::get("list", collection("v2") + "?limit=500&resourceVersion=0"),
+    )
+    .await?;
     patch(json!({"conversion": {"strategy": "None", "webhook": null}})).await.map(drop)
 }
 

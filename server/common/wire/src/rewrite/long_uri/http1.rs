@@ -45,19 +45,28 @@ impl Messages {
             }
             Expected::InChunk(left) => {
                 let now = left.min(bytes.len());
-                self.next = if now == left { Expected::Chunk } else { Expected::InChunk(left - now) };
+                self.next =
+                    if now == left { Expected::Chunk } else { Expected::InChunk(left - now) };
                 Some(Next::Pass(now))
             }
             Expected::Chunk => {
-                let Some(line) = short_line(bytes) else { return (bytes.len() < LINE_BYTES_MAX).then_some(Next::More) };
+                let Some(line) = short_line(bytes) else {
+                    return (bytes.len() < LINE_BYTES_MAX).then_some(Next::More);
+                };
                 let text = std::str::from_utf8(&bytes[line.clone()]).ok()?;
                 let size = usize::from_str_radix(text.split(';').next()?.trim(), 16).ok()?;
                 // Behind a chunk comes a line's end.
-                self.next = if size == 0 { Expected::Trailers } else { Expected::InChunk(size.checked_add(2)?) };
+                self.next = if size == 0 {
+                    Expected::Trailers
+                } else {
+                    Expected::InChunk(size.checked_add(2)?)
+                };
                 Some(Next::Pass(line.end))
             }
             Expected::Trailers => {
-                let Some(line) = short_line(bytes) else { return (bytes.len() < LINE_BYTES_MAX).then_some(Next::More) };
+                let Some(line) = short_line(bytes) else {
+                    return (bytes.len() < LINE_BYTES_MAX).then_some(Next::More);
+                };
                 if bytes[line.clone()].trim_ascii().is_empty() {
                     self.next = Expected::Head;
                 }
@@ -135,7 +144,8 @@ fn shortened(bytes: &[u8], first: Range<usize>) -> Option<Next> {
     }
     let mut words = bytes[first.clone()].split(|byte| *byte == b' ');
     let (method, target, version) = (words.next()?, words.next()?, words.next()?);
-    let line = [method, b" / ", version, HEADER.as_str().as_bytes(), b": ", target, b"\r\n"].concat();
+    let line =
+        [method, b" / ", version, HEADER.as_str().as_bytes(), b": ", target, b"\r\n"].concat();
     (words.next().is_none() && target.starts_with(b"/")).then_some(Next::Replace(first.end, line))
 }
 
@@ -149,7 +159,8 @@ mod tests {
     async fn a_long_target_moves_to_a_header_wherever_it_comes() {
         let long = target(100_000);
         let line = format!("GET {long} HTTP/1.1\r\n");
-        let moved = [&b"GET / HTTP/1.1\r\n"[..], header(), b": ", long.as_bytes(), b"\r\n"].concat();
+        let moved =
+            [&b"GET / HTTP/1.1\r\n"[..], header(), b": ", long.as_bytes(), b"\r\n"].concat();
         let (sent, expected) = ([line.as_bytes(), REST].concat(), [&moved[..], REST].concat());
         let others: [&[u8]; 5] = [
             b"GET /short HTTP/1.1\r\nHost: x\r\n\r\n",
@@ -167,8 +178,13 @@ mod tests {
     async fn what_is_no_request_stays() {
         let long = target(100_000);
         let line = format!("GET {long} HTTP/1.1\r\n");
-        let body = format!("POST /a HTTP/1.1\r\nContent-Length: {}\r\n\r\n", line.len() + REST.len());
-        for before in [body.as_str(), "GET /a HTTP/1.1\r\nUpgrade: websocket\r\n\r\n", "not HTTP\r\nat all\r\n\r\n"] {
+        let body =
+            format!("POST /a HTTP/1.1\r\nContent-Length: {}\r\n\r\n", line.len() + REST.len());
+        for before in [
+            body.as_str(),
+            "GET /a HTTP/1.1\r\nUpgrade: websocket\r\n\r\n",
+            "not HTTP\r\nat all\r\n\r\n",
+        ] {
             let sent = [before.as_bytes(), line.as_bytes(), REST];
             check(before, &sent, &sent).await;
         }

@@ -2,7 +2,8 @@
 
 use super::super::hpack;
 use super::super::http2_frame::{
-    CONTINUATION, END_HEADERS, END_STREAM, FrameHeader, HEADER_BYTES, HEADERS, PADDED, PAYLOAD_BYTES_MAX, WITH_PRIORITY,
+    CONTINUATION, END_HEADERS, END_STREAM, FrameHeader, HEADER_BYTES, HEADERS, PADDED,
+    PAYLOAD_BYTES_MAX, WITH_PRIORITY,
 };
 use super::{HEADER, Next, SHORT_BYTES};
 
@@ -31,7 +32,9 @@ impl Frames {
                     return Next::More;
                 };
                 self.gathered = 0;
-                if let Some(frames) = HeaderBlock::read(&bytes[..end]).and_then(|block| block.shortened()) {
+                if let Some(frames) =
+                    HeaderBlock::read(&bytes[..end]).and_then(|block| block.shortened())
+                {
                     self.skip = 0;
                     return Next::Replace(end, frames);
                 }
@@ -49,7 +52,8 @@ impl Frames {
             let frame = FrameHeader::read(&bytes[self.gathered..])?;
             let end = self.gathered + HEADER_BYTES + frame.length;
             // Nothing may come between its frames: HTTP ends a connection where something does.
-            let is_last = frame.flags & END_HEADERS != 0 || !matches!(frame.kind, HEADERS | CONTINUATION);
+            let is_last =
+                frame.flags & END_HEADERS != 0 || !matches!(frame.kind, HEADERS | CONTINUATION);
             if bytes.len() < end {
                 return None;
             }
@@ -107,7 +111,8 @@ impl HeaderBlock {
         let before = &self.headers[..path.place.start];
         // A field outside the tables, with its name written out.
         let head = [0, u8::try_from(name.len()).ok().filter(|length| *length < 0x7f)?];
-        let headers = [before, &[ROOT], &self.headers[path.place.end..], &head, name, moved].concat();
+        let headers =
+            [before, &[ROOT], &self.headers[path.place.end..], &head, name, moved].concat();
         Some(self.framed(&headers))
     }
 
@@ -150,7 +155,9 @@ mod tests {
 
     /// A length with the first bits of a text that is not compressed.
     fn text(value: &[u8]) -> Vec<u8> {
-        let Some(mut rest) = value.len().checked_sub(0x7f) else { return [&[value.len() as u8], value].concat() };
+        let Some(mut rest) = value.len().checked_sub(0x7f) else {
+            return [&[value.len() as u8], value].concat();
+        };
         let mut out = vec![0x7f];
         while rest >= 0x80 {
             out.push(rest as u8 | 0x80);
@@ -167,7 +174,11 @@ mod tests {
         let mut out = frame(HEADERS, END_STREAM | PADDED | WITH_PRIORITY, &padded);
         let pieces: Vec<&[u8]> = rest.chunks(PAYLOAD_BYTES_MAX).collect();
         for (index, piece) in pieces.iter().enumerate() {
-            out.extend(frame(CONTINUATION, if index + 1 == pieces.len() { END_HEADERS } else { 0 }, piece));
+            out.extend(frame(
+                CONTINUATION,
+                if index + 1 == pieces.len() { END_HEADERS } else { 0 },
+                piece,
+            ));
         }
         out
     }
@@ -177,7 +188,9 @@ mod tests {
         let long = target(150_000);
         // GET, the path, https, an authority to be remembered.
         let block = [&[0x82, 0x04][..], &text(long.as_bytes()), &[0x87, 0x41, 1, b'x']].concat();
-        let moved = [&[0x82, ROOT, 0x87, 0x41, 1, b'x', 0][..], &text(header()), &text(long.as_bytes())].concat();
+        let moved =
+            [&[0x82, ROOT, 0x87, 0x41, 1, b'x', 0][..], &text(header()), &text(long.as_bytes())]
+                .concat();
         let whole = HeaderBlock { stream: [0, 0, 0, 7], ends_stream: true, headers: Vec::new() };
         let (settings, data) = (frame(4, 0, &[0; 6]), frame(0, 1, b"PRI * HTTP/2.0"));
         let around = |request: Vec<u8>| [PREFACE, &settings, &request, &data, &request].concat();

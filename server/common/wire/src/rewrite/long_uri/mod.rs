@@ -98,7 +98,8 @@ pub struct LongUriRewriter<S> {
 impl<S> LongUriRewriter<S> {
     /// A connection of which the `first` bytes have been read.
     pub fn new(stream: S, first: Vec<u8>) -> Self {
-        let mut rewriter = Self { stream, protocol: Protocol::Unknown, held: first, ready: Vec::new(), read: 0 };
+        let mut rewriter =
+            Self { stream, protocol: Protocol::Unknown, held: first, ready: Vec::new(), read: 0 };
         rewriter.decide();
         rewriter
     }
@@ -193,7 +194,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for LongUriRewriter<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for LongUriRewriter<S> {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
@@ -244,9 +249,14 @@ mod tests {
     pub(super) async fn check(what: &str, sent: &[&[u8]], expected: &[&[u8]]) {
         for step in [1, 11, 1000, 16 << 10, 1 << 20] {
             let mut read = Vec::new();
-            let mut stream = LongUriRewriter::new(ChunkedReader::new(sent.concat(), step), Vec::new());
+            let mut stream =
+                LongUriRewriter::new(ChunkedReader::new(sent.concat(), step), Vec::new());
             stream.read_to_end(&mut read).await.expect("bytes");
-            assert!(read == expected.concat(), "{what}, {step} at a time: {}", String::from_utf8_lossy(&read));
+            assert!(
+                read == expected.concat(),
+                "{what}, {step} at a time: {}",
+                String::from_utf8_lossy(&read)
+            );
         }
     }
 
@@ -262,7 +272,8 @@ mod tests {
     #[test]
     fn a_request_gets_its_target_back() {
         let check = |target: &str, path: &str, query: &str| {
-            let mut request = Request::get("https://10.0.0.1/").header(&*HEADER, target).body(()).unwrap();
+            let mut request =
+                Request::get("https://10.0.0.1/").header(&*HEADER, target).body(()).unwrap();
             assert_eq!(restore(&mut request).as_deref(), Some(query));
             assert_eq!((request.uri().path(), request.uri().host()), (path, Some("10.0.0.1")));
             assert!(request.headers().is_empty());

@@ -17,7 +17,8 @@ use crate::objects::{Phase, Pod, ReplicaSet};
 use crate::size::{burst, bytes_of};
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("replicaset-controller", wakes, reconcile).of(&REPLICA_SET);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("replicaset-controller", wakes, reconcile).of(&REPLICA_SET);
 
 /// Creates or deletes planned at a time (`BurstReplicas`).
 const BURST: usize = 500;
@@ -37,7 +38,9 @@ pub(crate) fn wakes_of(view: &View, change: &Change, kind: &'static Kind) -> Vec
     let mut keys = Vec::new();
     for meta in change.both() {
         match meta.controller() {
-            Some(owner) if owner.kind == kind.kind => keys.push(Key::new(&meta.namespace, &owner.name)),
+            Some(owner) if owner.kind == kind.kind => {
+                keys.push(Key::new(&meta.namespace, &owner.name))
+            }
             Some(_) => {}
             // A pod without a controller may be adopted.
             None => keys.extend(view.selecting(kind, meta)),
@@ -64,7 +67,11 @@ pub(super) fn plan(view: &View, kind: &'static Kind, set: &ReplicaSet, now: &Now
         if selects(pod) {
             pods.push(pod);
         } else if !pod.meta.deleting {
-            plan.push(own(&POD, &pod.meta, pod.meta.references_except(|owner| owner.uid == set.meta.uid)));
+            plan.push(own(
+                &POD,
+                &pod.meta,
+                pod.meta.references_except(|owner| owner.uid == set.meta.uid),
+            ));
         }
     }
     if !set.meta.deleting {
@@ -84,13 +91,22 @@ pub(super) fn plan(view: &View, kind: &'static Kind, set: &ReplicaSet, now: &Now
 }
 
 /// Creates or deletes pods. Returns whether their number differs from the desired one.
-fn scale(view: &View, kind: &'static Kind, set: &ReplicaSet, pods: &[&Pod], now: &Now, plan: &mut Plan) -> bool {
+fn scale(
+    view: &View,
+    kind: &'static Kind,
+    set: &ReplicaSet,
+    pods: &[&Pod],
+    now: &Now,
+    plan: &mut Plan,
+) -> bool {
     let mut active: Vec<&Pod> = pods.iter().copied().filter(|pod| pod.active()).collect();
     let wanted = usize::try_from(set.replicas).unwrap_or(0);
     // After a refusal one request finds out whether the obstacle is gone.
     let count = active.len().abs_diff(wanted).min(if now.refusal.is_some() { 1 } else { BURST });
     let mut budget = now.recall::<EventBudget>().copied().unwrap_or_default();
-    let mut event = |reason, message| budget.take(now).then(|| Intent::normal(kind, &set.meta, reason, message));
+    let mut event = |reason, message| {
+        budget.take(now).then(|| Intent::normal(kind, &set.meta, reason, message))
+    };
     if active.len() < wanted {
         let pod = pod_from_template(set.object().spec().template(), kind, &set.meta);
         let count = burst(bytes_of(pod.json()), count);
@@ -102,7 +118,8 @@ fn scale(view: &View, kind: &'static Kind, set: &ReplicaSet, pods: &[&Pod], now:
         rank(view, &mut active, &related_pods_by_node(view, kind, set));
         for pod in &active[..count] {
             plan.push(Intent::delete_by_uid(&POD, &pod.meta));
-            plan.intents.extend(event("SuccessfulDelete", format!("Deleted pod: {}", pod.meta.name)));
+            plan.intents
+                .extend(event("SuccessfulDelete", format!("Deleted pod: {}", pod.meta.name)));
         }
     }
     if budget.full_at_us > now.steady_us {
@@ -133,31 +150,43 @@ impl EventBudget {
 }
 
 /// The conditions of a set, if ReplicaFailure comes or goes. Its first message stays: each attempt names another pod.
-fn failure_conditions(set: &ReplicaSet, is_scaling: bool, now: &Now) -> Option<ListOf<ReplicaSetCondition>> {
+fn failure_conditions(
+    set: &ReplicaSet,
+    is_scaling: bool,
+    now: &Now,
+) -> Option<ListOf<ReplicaSetCondition>> {
     const FAILURE: &str = "ReplicaFailure";
     let refused = |(verb, reason)| Some((reason, now.refused(verb).filter(|_| is_scaling)?));
-    let failure = [("create", "FailedCreate"), ("delete", "FailedDelete")].into_iter().find_map(refused);
+    let failure =
+        [("create", "FailedCreate"), ("delete", "FailedDelete")].into_iter().find_map(refused);
     let object = set.object();
     let stored = object.status().conditions();
     match (failure, stored.condition(FAILURE)) {
         (Some((reason, message)), None) => {
             let mut all = stored.clone();
-            let condition =
-                typed!(ReplicaSetCondition { type: FAILURE, status: ConditionStatus::True, reason, message });
+            let condition = typed!(ReplicaSetCondition { type: FAILURE, status: ConditionStatus::True, reason, message });
             all.set_condition(condition, now.wall_us);
             Some(all)
         }
-        (None, Some(_)) if !is_scaling => Some(stored.iter().filter(|one| one.type_() != FAILURE).collect()),
+        (None, Some(_)) if !is_scaling => {
+            Some(stored.iter().filter(|one| one.type_() != FAILURE).collect())
+        }
         _ => None,
     }
 }
 
 /// The active pods on each node of all sets that share this set's controller. A set without one has no related pods.
-fn related_pods_by_node<'a>(view: &'a View, kind: &'static Kind, set: &'a ReplicaSet) -> BTreeMap<&'a str, usize> {
+fn related_pods_by_node<'a>(
+    view: &'a View,
+    kind: &'static Kind,
+    set: &'a ReplicaSet,
+) -> BTreeMap<&'a str, usize> {
     let mut counts = BTreeMap::new();
     let Some(owner) = set.meta.controller() else { return counts };
     let sets = view.dependents(&owner.uid).filter(|(id, _)| id.kind().is(kind));
-    let sets = sets.filter_map(|(_, key)| view.meta(kind, key)).filter(|meta| meta.is_controlled_by(&owner.uid));
+    let sets = sets
+        .filter_map(|(_, key)| view.meta(kind, key))
+        .filter(|meta| meta.is_controlled_by(&owner.uid));
     for pod in sets.flat_map(|meta| view.pods_of(&meta.uid)).filter(|pod| pod.active()) {
         *counts.entry(&*pod.node).or_default() += 1;
     }
@@ -196,8 +225,10 @@ fn status(
 ) {
     let object = set.object();
     let labels = object.spec().template().metadata().labels();
-    let count = |holds: &dyn Fn(&Pod) -> bool| pods.iter().map(|pod| i64::from(holds(pod))).sum::<i64>();
-    let labelled = count(&|pod| pod.active() && labels.iter().all(|(k, v)| pod.meta.labels.get(k) == Some(v)));
+    let count =
+        |holds: &dyn Fn(&Pod) -> bool| pods.iter().map(|pod| i64::from(holds(pod))).sum::<i64>();
+    let labelled =
+        count(&|pod| pod.active() && labels.iter().all(|(k, v)| pod.meta.labels.get(k) == Some(v)));
     let mut wanted = typed!(ReplicaSetStatus {
         replicas: count(&Pod::active),
         observed_generation: set.meta.generation,
@@ -224,10 +255,11 @@ fn status(
     }
     let object = set.object();
     let current = object.status().json();
-    let differs = wanted.json().as_object().into_iter().flatten().any(|(field, value)| match value {
-        Value::Null => current[field].as_i64().unwrap_or(0) != 0,
-        value => current[field] != *value,
-    });
+    let differs =
+        wanted.json().as_object().into_iter().flatten().any(|(field, value)| match value {
+            Value::Null => current[field].as_i64().unwrap_or(0) != 0,
+            value => current[field] != *value,
+        });
     if differs {
         plan.push(Intent::PatchStatus {
             target: Target::of(kind, &set.meta.namespace, &set.meta.name),

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use api_json::Value;
 use api_kinds::apps::controller_revision::CONTROLLER_REVISION;
-use api_types::apps::{ControllerRevision, DaemonSet, DaemonSetStatus, StatefulSet, StatefulSetStatus};
+use api_types::apps::{
+    ControllerRevision, DaemonSet, DaemonSetStatus, StatefulSet, StatefulSetStatus,
+};
 use api_types::core::PodTemplateSpec;
 use api_types::meta::{ObjectMeta, PartialObjectMetadata};
 use api_types::{Field, View as _, typed};
@@ -110,14 +112,18 @@ pub(super) fn history<K: Revisioned>(
     let read = |(id, key): &crate::view::ObjectRef| {
         let meta = view.meta(id.kind(), key)?.clone();
         let is_own = meta.controller().is_some_and(|owner| owner.uid == *uid) && !meta.deleting;
-        let object = view.body::<ControllerRevision>(key).filter(|_| is_own && workload.selects(&meta))?;
+        let object =
+            view.body::<ControllerRevision>(key).filter(|_| is_own && workload.selects(&meta))?;
         let stored = view.lazy::<ControllerRevision>(key)?.clone();
-        let revision = Revision { meta, number: object.revision().unwrap_or(0), stored, is_current: false };
+        let revision =
+            Revision { meta, number: object.revision().unwrap_or(0), stored, is_current: false };
         Some(Revision { is_current: revision.template::<K>() == *workload.template(), ..revision })
     };
     let kept = view.dependents(uid).filter(|(id, _)| std::ptr::eq(id.kind(), &CONTROLLER_REVISION));
     let mut revisions: Vec<Revision> = kept.filter_map(read).collect();
-    let age = |revision: &Revision| (revision.number, revision.meta.created_us, revision.meta.name.clone());
+    let age = |revision: &Revision| {
+        (revision.number, revision.meta.created_us, revision.meta.name.clone())
+    };
     revisions.sort_by_cached_key(age);
     let Some(last) = revisions.len().checked_sub(1) else {
         create(view, workload, hash_label, 1, plan);
@@ -129,7 +135,10 @@ pub(super) fn history<K: Revisioned>(
         // Rolled back to: it is the newest again.
         Some(index) if !workload.meta.deleting => {
             let meta = &revisions[index].meta;
-            plan.push(Intent::merge(meta, typed!(ControllerRevision { metadata: { uid: meta.uid }, revision: next })));
+            plan.push(Intent::merge(
+                meta,
+                typed!(ControllerRevision { metadata: { uid: meta.uid }, revision: next }),
+            ));
             return None;
         }
         None if !workload.meta.deleting && !is_same_by_default(workload, &revisions[last]) => {
@@ -162,7 +171,13 @@ fn is_same_by_default<K: Revisioned>(workload: &Workload<'_, K>, revision: &Revi
 }
 
 /// Plans the revision of the template that the workload has.
-fn create<K: Revisioned>(view: &View, workload: &Workload<'_, K>, hash_label: &str, number: i64, plan: &mut Plan) {
+fn create<K: Revisioned>(
+    view: &View,
+    workload: &Workload<'_, K>,
+    hash_label: &str,
+    number: i64,
+    plan: &mut Plan,
+) {
     let meta = workload.meta;
     if meta.deleting {
         return;
@@ -176,7 +191,8 @@ fn create<K: Revisioned>(view: &View, workload: &Workload<'_, K>, hash_label: &s
     let mut data = patch.into_json();
     // kubectl compares it, byte by byte, with what it makes of the workload: a map that Go has written.
     data.sort_all_objects();
-    let collisions = K::Status::of(workload.json_at(K::STATUS_FIELD)).get(K::COLLISION_COUNT).unwrap_or(0);
+    let collisions =
+        K::Status::of(workload.json_at(K::STATUS_FIELD)).get(K::COLLISION_COUNT).unwrap_or(0);
     let hash = hash(&format!("{data}{collisions}"));
     let name = format!("{}-{hash}", &meta.name[..meta.name.floor_char_boundary(PREFIX_MAX)]);
     if view.meta(&CONTROLLER_REVISION, &Key::new(&meta.namespace, &name)).is_some() {
@@ -206,14 +222,26 @@ fn create<K: Revisioned>(view: &View, workload: &Workload<'_, K>, hash_label: &s
 /// FNV-1 in letters that make no words, as Kubernetes names revisions.
 fn hash(text: &str) -> String {
     const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
-    let hash = text.bytes().fold(0x811c_9dc5_u32, |hash, byte| hash.wrapping_mul(0x0100_0193) ^ u32::from(byte));
-    hash.to_string().bytes().map(|digit| char::from(ALPHABET[usize::from(digit) % ALPHABET.len()])).collect()
+    let hash = text
+        .bytes()
+        .fold(0x811c_9dc5_u32, |hash, byte| hash.wrapping_mul(0x0100_0193) ^ u32::from(byte));
+    hash.to_string()
+        .bytes()
+        .map(|digit| char::from(ALPHABET[usize::from(digit) % ALPHABET.len()]))
+        .collect()
 }
 
 /// Deletes so many revisions, the first ones given first.
-pub(super) fn forget<'a>(revisions: impl Iterator<Item = &'a Revision>, count: usize, plan: &mut Plan) {
-    plan.intents
-        .extend(revisions.take(count).map(|revision| Intent::delete_by_uid(&CONTROLLER_REVISION, &revision.meta)));
+pub(super) fn forget<'a>(
+    revisions: impl Iterator<Item = &'a Revision>,
+    count: usize,
+    plan: &mut Plan,
+) {
+    plan.intents.extend(
+        revisions
+            .take(count)
+            .map(|revision| Intent::delete_by_uid(&CONTROLLER_REVISION, &revision.meta)),
+    );
 }
 
 /// How many revisions are kept beside those in use; `None` for all.

@@ -28,7 +28,8 @@ fn cluster_info() -> Key {
 }
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
-    let matters = BootstrapToken::is_changed_by(change) || (change.is(&CONFIG_MAP) && change.key.name == NAME);
+    let matters = BootstrapToken::is_changed_by(change)
+        || (change.is(&CONFIG_MAP) && change.key.name == NAME);
     matters.then(cluster_info).into_iter().collect()
 }
 
@@ -48,7 +49,8 @@ fn intent(view: &View, key: &Key, now: &Now) -> Option<Intent> {
         signs.then(|| (format!("{SIGNATURE}{id}"), detached_signature(&id, &secret, kubeconfig)))
     };
     let wanted: MapOf<String> = BootstrapToken::keys(view).iter().filter_map(sign).collect();
-    let held: MapOf<String> = map.data().iter().filter(|(name, _)| name.starts_with(SIGNATURE)).collect();
+    let held: MapOf<String> =
+        map.data().iter().filter(|(name, _)| name.starts_with(SIGNATURE)).collect();
     let data = difference(&held, &wanted)?;
     Some(Intent::merge(&*view.look_up(id_of(&CONFIG_MAP), key)?, typed!(ConfigMap { data })))
 }
@@ -62,7 +64,8 @@ struct Header<'a> {
 
 /// A JSON Web Signature without its payload (RFC 7515, appendix F).
 fn detached_signature(id: &str, secret: &str, payload: &str) -> String {
-    let header = URL_SAFE_NO_PAD.encode(api_json::to_vec(&Header { alg: "HS256", kid: id }).unwrap_or_default());
+    let header = URL_SAFE_NO_PAD
+        .encode(api_json::to_vec(&Header { alg: "HS256", kid: id }).unwrap_or_default());
     let message = format!("{header}.{}", URL_SAFE_NO_PAD.encode(payload));
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), message.as_bytes());
     format!("{header}..{}", URL_SAFE_NO_PAD.encode(tag))

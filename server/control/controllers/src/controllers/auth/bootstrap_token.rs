@@ -15,20 +15,28 @@ pub(super) struct BootstrapToken(Secret);
 
 impl BootstrapToken {
     pub(super) fn keys(view: &View) -> Vec<Key> {
-        view.entries(&SECRET, NAMESPACE).map(|(key, _)| key).filter(|key| key.name.starts_with(PREFIX)).collect()
+        view.entries(&SECRET, NAMESPACE)
+            .map(|(key, _)| key)
+            .filter(|key| key.name.starts_with(PREFIX))
+            .collect()
     }
 
     pub(super) fn is_changed_by(change: &Change) -> bool {
-        change.is(&SECRET) && change.key.namespace == NAMESPACE && change.key.name.starts_with(PREFIX)
+        change.is(&SECRET)
+            && change.key.namespace == NAMESPACE
+            && change.key.name.starts_with(PREFIX)
     }
 
     pub(super) fn read(view: &View, key: &Key) -> Option<Self> {
-        view.read::<Secret>(key).filter(|secret| secret.type_() == "bootstrap.kubernetes.io/token").map(Self)
+        view.read::<Secret>(key)
+            .filter(|secret| secret.type_() == "bootstrap.kubernetes.io/token")
+            .map(Self)
     }
 
     /// A value of its data, unless that is empty.
     pub(super) fn value(&self, key: &str) -> Option<String> {
-        let bytes = STANDARD.decode(self.0.data().at(key)).ok().filter(|bytes| !bytes.is_empty())?;
+        let bytes =
+            STANDARD.decode(self.0.data().at(key)).ok().filter(|bytes| !bytes.is_empty())?;
         Some(String::from_utf8_lossy(&bytes).into_owned())
     }
 

@@ -10,7 +10,8 @@ use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller = Controller {
     at_start: all,
-    ..Controller::new("api-priority-and-fairness-config-consumer-v1", wakes, reconcile).of(&FLOW_SCHEMA)
+    ..Controller::new("api-priority-and-fairness-config-consumer-v1", wakes, reconcile)
+        .of(&FLOW_SCHEMA)
 };
 
 fn all(view: &View) -> Vec<Key> {
@@ -22,17 +23,26 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some((schema, meta)) = view.read::<FlowSchema>(key).zip(view.look_up(id_of(&FLOW_SCHEMA), key)) else {
+    let Some((schema, meta)) =
+        view.read::<FlowSchema>(key).zip(view.look_up(id_of(&FLOW_SCHEMA), key))
+    else {
         return Plan::default();
     };
     let level = schema.spec().priority_level_configuration().name();
-    let (status, reason, finding) = match view.look_up(id_of(&PRIORITY_LEVEL_CONFIGURATION), &Key::new("", level)) {
-        Some(_) => (ConditionStatus::False, "Found", "and it exists"),
-        None => (ConditionStatus::True, "NotFound", "but there is no such object"),
-    };
-    let message = format!("This FlowSchema references the PriorityLevelConfiguration object named {level:?} {finding}");
+    let (status, reason, finding) =
+        match view.look_up(id_of(&PRIORITY_LEVEL_CONFIGURATION), &Key::new("", level)) {
+            Some(_) => (ConditionStatus::False, "Found", "and it exists"),
+            None => (ConditionStatus::True, "NotFound", "but there is no such object"),
+        };
+    let message = format!(
+        "This FlowSchema references the PriorityLevelConfiguration object named {level:?} {finding}"
+    );
     let mut conditions = schema.status().conditions().clone();
-    conditions.set_condition(typed!(FlowSchemaCondition { type: "Dangling", status, reason, message }), now.wall_us);
-    let patch = || Intent::merge_status::<FlowSchema>(&meta, typed!(FlowSchemaStatus { conditions }));
+    conditions.set_condition(
+        typed!(FlowSchemaCondition { type: "Dangling", status, reason, message }),
+        now.wall_us,
+    );
+    let patch =
+        || Intent::merge_status::<FlowSchema>(&meta, typed!(FlowSchemaStatus { conditions }));
     Plan::of((conditions != *schema.status().conditions()).then(patch))
 }

@@ -25,12 +25,18 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 fn reconcile(view: &View, _: &Key, _: &Now) -> Plan {
     let aggregating: Vec<(&Key, ClusterRole)> =
         view.roles.aggregating().filter_map(|key| Some((key, view.read(key)?))).collect();
-    let selectors: Vec<Selector> = aggregating.iter().flat_map(|(_, role)| role_selectors(role)).collect();
+    let selectors: Vec<Selector> =
+        aggregating.iter().flat_map(|(_, role)| role_selectors(role)).collect();
     // All roles together may not fit into memory once they are decoded.
-    let is_selected =
-        |role: &ClusterRole| selectors.iter().any(|one| one.matches_json(role.metadata().labels().json()));
-    let roles: Vec<ClusterRole> =
-        view.selectable_roles().iter().filter_map(|key| view.read(key)).filter(is_selected).collect();
+    let is_selected = |role: &ClusterRole| {
+        selectors.iter().any(|one| one.matches_json(role.metadata().labels().json()))
+    };
+    let roles: Vec<ClusterRole> = view
+        .selectable_roles()
+        .iter()
+        .filter_map(|key| view.read(key))
+        .filter(is_selected)
+        .collect();
 
     Plan::of(aggregating.iter().filter_map(|(key, role)| {
         let wanted = aggregated_rules(role.json(), roles.iter().map(ClusterRole::json))?;
@@ -39,6 +45,9 @@ fn reconcile(view: &View, _: &Key, _: &Now) -> Plan {
         if wanted.len() == held.len() && wanted.iter().all(|rule| held.as_slice().contains(rule)) {
             return None;
         }
-        Some(Intent::merge(&*view.look_up(id_of(&CLUSTER_ROLE), key)?, typed!(ClusterRole { rules: wanted })))
+        Some(Intent::merge(
+            &*view.look_up(id_of(&CLUSTER_ROLE), key)?,
+            typed!(ClusterRole { rules: wanted }),
+        ))
     }))
 }

@@ -6,8 +6,10 @@ use super::bootstrap_token::BootstrapToken;
 use crate::view::id_of;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller =
-    Controller { at_start: BootstrapToken::keys, ..Controller::new("token-cleaner", wakes, reconcile).of(&SECRET) };
+pub(crate) static CONTROLLER: Controller = Controller {
+    at_start: BootstrapToken::keys,
+    ..Controller::new("token-cleaner", wakes, reconcile).of(&SECRET)
+};
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
     BootstrapToken::is_changed_by(change).then(|| change.key.clone()).into_iter().collect()
@@ -18,5 +20,9 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     if expires_at_us.is_none_or(|at_us| at_us > now.wall_us) {
         return Plan { again_at_us: expires_at_us, ..Plan::default() };
     }
-    Plan::of(view.look_up(id_of(&SECRET), key).filter(|meta| !meta.deleting).map(|meta| Intent::delete(&SECRET, &meta)))
+    Plan::of(
+        view.look_up(id_of(&SECRET), key)
+            .filter(|meta| !meta.deleting)
+            .map(|meta| Intent::delete(&SECRET, &meta)),
+    )
 }

@@ -31,7 +31,9 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 /// The Secrets that may be of the type, found without parsing the others.
 fn candidates(view: &View, namespace: &str) -> Vec<Key> {
     let finder = Finder::new(TYPE);
-    view.entries(&SECRET, namespace).filter_map(|(key, entry)| finder.find(&entry.value()).map(|_| key)).collect()
+    view.entries(&SECRET, namespace)
+        .filter_map(|(key, entry)| finder.find(&entry.value()).map(|_| key))
+        .collect()
 }
 
 fn reconcile(view: &View, key: &Key, _: &Now) -> Plan {
@@ -41,7 +43,8 @@ fn reconcile(view: &View, key: &Key, _: &Now) -> Plan {
 fn intent(view: &View, key: &Key) -> Option<Intent> {
     let secret = view.read::<Secret>(key).filter(|secret| secret.type_() == TYPE)?;
     let meta = view.look_up(id_of(&SECRET), key).filter(|meta| !meta.deleting)?;
-    let [name, uid] = [ACCOUNT_NAME, ACCOUNT_UID].map(|annotation| secret.metadata().annotations().at(annotation));
+    let [name, uid] = [ACCOUNT_NAME, ACCOUNT_UID]
+        .map(|annotation| secret.metadata().annotations().at(annotation));
     let account = view.look_up(id_of(&SERVICE_ACCOUNT), &Key::new(&key.namespace, name));
     let Some(account) = account.filter(|account| uid.is_empty() || account.uid == uid) else {
         return Some(Intent::delete(&SECRET, &meta));
@@ -60,6 +63,7 @@ fn intent(view: &View, key: &Key) -> Option<Intent> {
             uid: account.uid.clone(),
         });
     }
-    let is_outdated = patch.data().iter().any(|(name, value)| secret.data().get(name) != Some(value));
+    let is_outdated =
+        patch.data().iter().any(|(name, value)| secret.data().get(name) != Some(value));
     is_outdated.then(|| Intent::merge(&meta, patch))
 }

@@ -24,13 +24,18 @@ const DOWN_STABILIZED: Explanation = (
     "ScaleDownStabilized",
     "recent recommendations were higher than current one, applying the highest recent recommendation",
 );
-const WITHIN_RANGE: Explanation = ("DesiredWithinRange", "the desired count is within the acceptable range");
-const TOO_MANY: Explanation = ("TooManyReplicas", "the desired replica count is more than the maximum replica count");
-const TOO_FEW: Explanation = ("TooFewReplicas", "the desired replica count is less than the minimum replica count");
+const WITHIN_RANGE: Explanation =
+    ("DesiredWithinRange", "the desired count is within the acceptable range");
+const TOO_MANY: Explanation =
+    ("TooManyReplicas", "the desired replica count is more than the maximum replica count");
+const TOO_FEW: Explanation =
+    ("TooFewReplicas", "the desired replica count is less than the minimum replica count");
 const UP_LIMIT: Explanation =
     ("ScaleUpLimit", "the desired replica count is increasing faster than the maximum scale rate");
-const DOWN_LIMIT: Explanation =
-    ("ScaleDownLimit", "the desired replica count is decreasing faster than the maximum scale rate");
+const DOWN_LIMIT: Explanation = (
+    "ScaleDownLimit",
+    "the desired replica count is decreasing faster than the maximum scale rate",
+);
 
 /// Recent recommendations and changes of size, each with its time by the steady clock.
 #[derive(Clone, Default)]
@@ -60,7 +65,10 @@ impl History {
 
 /// The values of the last seconds.
 fn recent(series: &[(i64, i64)], seconds: i64, now_us: i64) -> impl Iterator<Item = i64> {
-    series.iter().filter(move |(at_us, _)| now_us - at_us < seconds * SECOND_US).map(|(_, value)| *value)
+    series
+        .iter()
+        .filter(move |(at_us, _)| now_us - at_us < seconds * SECOND_US)
+        .map(|(_, value)| *value)
 }
 
 /// The rules for both directions, absent where the autoscaler has no `behavior`, and its bounds.
@@ -74,13 +82,19 @@ pub(super) struct Behavior<'a> {
 impl<'a> Behavior<'a> {
     pub(super) fn of(spec: &'a HorizontalPodAutoscalerSpec) -> Self {
         let (up, down) = (spec.behavior().scale_up(), spec.behavior().scale_down());
-        Self { up, down, min: spec.min_replicas().unwrap_or(0), max: spec.max_replicas().unwrap_or(0) }
+        Self {
+            up,
+            down,
+            min: spec.min_replicas().unwrap_or(0),
+            max: spec.max_replicas().unwrap_or(0),
+        }
     }
 
     /// The ratios of a metric to its target that change nothing.
     pub(super) fn tolerance(&self) -> RangeInclusive<f64> {
-        let of =
-            |rules: &HPAScalingRules| rules.tolerance().quantity().map_or(TOLERANCE, |own| own.milli() as f64 / 1000.0);
+        let of = |rules: &HPAScalingRules| {
+            rules.tolerance().quantity().map_or(TOLERANCE, |own| own.milli() as f64 / 1000.0)
+        };
         1.0 - of(self.down)..=1.0 + of(self.up)
     }
 
@@ -106,10 +120,18 @@ impl<'a> Behavior<'a> {
     }
 
     /// Limits a size by the policies and the bounds.
-    pub(super) fn limit(&self, history: &History, current: i64, wanted: i64, now_us: i64) -> (i64, Explanation) {
+    pub(super) fn limit(
+        &self,
+        history: &History,
+        current: i64,
+        wanted: i64,
+        now_us: i64,
+    ) -> (i64, Explanation) {
         // Without policies a workload may double, or grow to 4, in one cycle, and shrink at any rate.
-        let most = allowance(self.up, 1, history, current, now_us).map_or((current * 2).max(4), |step| current + step);
-        let fewest = allowance(self.down, -1, history, current, now_us).map_or(0, |step| current - step);
+        let most = allowance(self.up, 1, history, current, now_us)
+            .map_or((current * 2).max(4), |step| current + step);
+        let fewest =
+            allowance(self.down, -1, history, current, now_us).map_or(0, |step| current - step);
         let ceiling = if most < self.max { (most, UP_LIMIT) } else { (self.max, TOO_MANY) };
         let floor = if fewest > self.min { (fewest, DOWN_LIMIT) } else { (self.min, TOO_FEW) };
         match wanted {
@@ -121,9 +143,16 @@ impl<'a> Behavior<'a> {
 }
 
 /// How many replicas the policies allow to add (`sign` 1) or remove (-1) at this moment; `None` without policies.
-fn allowance(rules: &HPAScalingRules, sign: i64, history: &History, current: i64, now_us: i64) -> Option<i64> {
+fn allowance(
+    rules: &HPAScalingRules,
+    sign: i64,
+    history: &History,
+    current: i64,
+    now_us: i64,
+) -> Option<i64> {
     let steps = rules.policies().iter().map(|policy| {
-        let changed: i64 = recent(&history.changes, policy.period_seconds().unwrap_or(0), now_us).sum();
+        let changed: i64 =
+            recent(&history.changes, policy.period_seconds().unwrap_or(0), now_us).sum();
         let value = policy.value().unwrap_or(0);
         let in_period = if policy.type_() == "Pods" {
             value

@@ -1,8 +1,8 @@
 //! One entry of `spec.metrics`, by its type.
 
 use api_types::autoscaling::{
-    ContainerResourceMetricSource, ExternalMetricSource, MetricSpec, MetricStatus, MetricTarget, MetricValueStatus,
-    ObjectMetricSource, PodsMetricSource, ResourceMetricSource,
+    ContainerResourceMetricSource, ExternalMetricSource, MetricSpec, MetricStatus, MetricTarget,
+    MetricValueStatus, ObjectMetricSource, PodsMetricSource, ResourceMetricSource,
 };
 use api_types::typed;
 
@@ -67,7 +67,9 @@ impl<'a> Metric<'a> {
                 type: "ContainerResource",
                 container_resource: { name: source.name(), container: source.container(), current },
             }),
-            Self::Pods(source) => typed!(MetricStatus { type: "Pods", pods: { metric: source.metric(), current } }),
+            Self::Pods(source) => {
+                typed!(MetricStatus { type: "Pods", pods: { metric: source.metric(), current } })
+            }
             Self::Object(source) => typed!(MetricStatus {
                 type: "Object",
                 object: { described_object: source.described_object(), metric: source.metric(), current },

@@ -32,22 +32,32 @@ pub(super) struct Sample {
 pub(super) type Samples<'a> = BTreeMap<&'a str, Sample>;
 
 /// The kind of a reference to an object. Its version does not matter.
-pub(super) fn kind_of(view: &View, reference: &CrossVersionObjectReference) -> Result<&'static Kind, String> {
+pub(super) fn kind_of(
+    view: &View,
+    reference: &CrossVersionObjectReference,
+) -> Result<&'static Kind, String> {
     let group = reference.api_version().split_once('/').map_or("", |(group, _)| group);
     let kind = reference.kind();
     view.kind(group, kind).ok_or_else(|| format!("no matches for kind {kind:?} in group {group:?}"))
 }
 
 /// The path and query at which a metric is read.
-pub(super) fn path(view: &View, autoscaler: &Meta, scale: &Scale, metric: Metric<'_>) -> Result<String, String> {
+pub(super) fn path(
+    view: &View,
+    autoscaler: &Meta,
+    scale: &Scale,
+    metric: Metric<'_>,
+) -> Result<String, String> {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
     let escape = |text: &str| utf8_percent_encode(text, RESERVED).to_string();
     let identify = |metric: &MetricIdentifier| {
-        let series = metric.selector().present().map(|selector| Selector::from_object(selector.json()));
+        let series =
+            metric.selector().present().map(|selector| Selector::from_object(selector.json()));
         (escape(metric.name()), escape(&series.unwrap_or_default().to_string()))
     };
     let (namespace, pods) = (&autoscaler.namespace, escape(&scale.selector));
-    let custom = || format!("/apis/custom.metrics.k8s.io/{}/namespaces/{namespace}", custom_version(view));
+    let custom =
+        || format!("/apis/custom.metrics.k8s.io/{}/namespaces/{namespace}", custom_version(view));
     Ok(match metric {
         Metric::Pods(source) => {
             let (name, series) = identify(source.metric());
@@ -58,13 +68,17 @@ pub(super) fn path(view: &View, autoscaler: &Meta, scale: &Scale, metric: Metric
             let object = match kind_of(view, source.described_object())? {
                 // Its own namespace, whatever the name: an autoscaler reads no other one's metrics.
                 kind if std::ptr::eq(kind, &NAMESPACE) => "metrics".to_owned(),
-                kind => format!("{}/{}", resource_name(kind), escape(source.described_object().name())),
+                kind => {
+                    format!("{}/{}", resource_name(kind), escape(source.described_object().name()))
+                }
             };
             format!("{}/{object}/{name}?metricLabelSelector={series}", custom())
         }
         Metric::External(source) => {
             let (name, series) = identify(source.metric());
-            format!("/apis/external.metrics.k8s.io/v1beta1/namespaces/{namespace}/{name}?labelSelector={series}")
+            format!(
+                "/apis/external.metrics.k8s.io/v1beta1/namespaces/{namespace}/{name}?labelSelector={series}"
+            )
         }
         Metric::Resource(_) | Metric::ContainerResource(_) => {
             format!("/apis/metrics.k8s.io/v1beta1/namespaces/{namespace}/pods?labelSelector={pods}")
@@ -74,8 +88,9 @@ pub(super) fn path(view: &View, autoscaler: &Meta, scale: &Scale, metric: Metric
 
 /// The version of the custom metrics API that an adapter has registered. Both have the same paths, and the fields that are read.
 fn custom_version(view: &View) -> &'static str {
-    let is_registered =
-        |version| view.read::<APIService>(&Key::new("", format!("{version}.custom.metrics.k8s.io"))).is_some();
+    let is_registered = |version| {
+        view.read::<APIService>(&Key::new("", format!("{version}.custom.metrics.k8s.io"))).is_some()
+    };
     if is_registered("v1beta2") && !is_registered("v1beta1") { "v1beta2" } else { "v1beta1" }
 }
 
@@ -142,14 +157,24 @@ pub(super) fn has_items(list: &Value) -> bool {
 }
 
 /// The usage of a resource in a PodMetricsList: of one container, or of all. A pod with a gap has no sample.
-pub(super) fn resource_samples<'a>(list: &'a Value, resource: &str, container: Option<&str>) -> Samples<'a> {
+pub(super) fn resource_samples<'a>(
+    list: &'a Value,
+    resource: &str,
+    container: Option<&str>,
+) -> Samples<'a> {
     let usage = |one: &ContainerMetrics<'_>| milli(Amount::of(one.usage.as_ref()?.get(resource)?));
     let sample = |pod: PodMetrics<'a>| {
-        let counted = pod.containers.iter().filter(|one| container.is_none() || one.name == container);
+        let counted =
+            pod.containers.iter().filter(|one| container.is_none() || one.name == container);
         let usages: Vec<i64> = counted.map(usage).collect::<Option<_>>()?;
-        let window: jiff::SignedDuration = pod.window.and_then(|window| window.parse().ok()).unwrap_or_default();
-        let from_us = time::parse(pod.timestamp)?.saturating_sub(window.as_micros().try_into().ok()?);
-        Some((pod.metadata.name?, Sample { milli: usages.into_iter().reduce(i64::saturating_add)?, from_us }))
+        let window: jiff::SignedDuration =
+            pod.window.and_then(|window| window.parse().ok()).unwrap_or_default();
+        let from_us =
+            time::parse(pod.timestamp)?.saturating_sub(window.as_micros().try_into().ok()?);
+        Some((
+            pod.metadata.name?,
+            Sample { milli: usages.into_iter().reduce(i64::saturating_add)?, from_us },
+        ))
     };
     valid_items(list).filter_map(sample).collect()
 }
@@ -157,14 +182,19 @@ pub(super) fn resource_samples<'a>(list: &'a Value, resource: &str, container: O
 /// The values in a MetricValueList of pods.
 pub(super) fn pod_samples<'a>(list: &'a Value) -> Samples<'a> {
     let sample = |item: MetricValue<'a>| {
-        Some((item.described_object?.name?, Sample { milli: milli(Amount::of(&item.value))?, from_us: 0 }))
+        Some((
+            item.described_object?.name?,
+            Sample { milli: milli(Amount::of(&item.value))?, from_us: 0 },
+        ))
     };
     valid_items(list).filter_map(sample).collect()
 }
 
 /// The sum of the values in a list of object or external metrics, in thousandths.
 pub(super) fn total(list: &Value) -> i64 {
-    valid_items::<MetricValue<'_>>(list).filter_map(|item| milli(Amount::of(&item.value))).fold(0, i64::saturating_add)
+    valid_items::<MetricValue<'_>>(list)
+        .filter_map(|item| milli(Amount::of(&item.value)))
+        .fold(0, i64::saturating_add)
 }
 
 #[cfg(test)]
@@ -179,7 +209,8 @@ mod tests {
 
     #[test]
     fn a_malformed_item_costs_only_its_own_sample() {
-        let containers = json!([{"name": "a", "usage": {"cpu": "20m"}}, {"name": "b", "usage": {"cpu": 1}}]);
+        let containers =
+            json!([{"name": "a", "usage": {"cpu": "20m"}}, {"name": "b", "usage": {"cpu": 1}}]);
         let pod = |name: &str, containers: Value| json!({"metadata": {"name": name}, "timestamp": "1970-01-01T00:00:40Z", "window": "30s", "containers": containers});
         let list = json!({"items": [7, pod("p", containers), pod("q", json!("none"))]});
         assert_eq!(flat(resource_samples(&list, "cpu", None)), [("p", 1020, 10_000_000)]);

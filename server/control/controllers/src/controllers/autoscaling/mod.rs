@@ -29,9 +29,12 @@ use crate::{Controller, Index, Intent, Key, Now, Plan, Target, View};
 
 type Autoscaler<'a> = Object<'a, HorizontalPodAutoscaler>;
 
-pub(crate) static CONTROLLER: Controller =
-    Controller::new("horizontal-pod-autoscaler", |_, change| change.key_if(&HORIZONTAL_POD_AUTOSCALER), reconcile)
-        .of(&HORIZONTAL_POD_AUTOSCALER);
+pub(crate) static CONTROLLER: Controller = Controller::new(
+    "horizontal-pod-autoscaler",
+    |_, change| change.key_if(&HORIZONTAL_POD_AUTOSCALER),
+    reconcile,
+)
+.of(&HORIZONTAL_POD_AUTOSCALER);
 
 /// Between two cycles (`--horizontal-pod-autoscaler-sync-period`).
 const PERIOD_US: i64 = 15_000_000;
@@ -63,9 +66,13 @@ enum Decision {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(autoscaler) = view.find::<HorizontalPodAutoscaler>(key) else { return Plan::default() };
-    let remembered = now.recall::<State>().filter(|state| state.uid == autoscaler.meta.uid).cloned();
-    let mut state = remembered.unwrap_or_else(|| State { uid: autoscaler.meta.uid.clone(), ..State::default() });
+    let Some(autoscaler) = view.find::<HorizontalPodAutoscaler>(key) else {
+        return Plan::default();
+    };
+    let remembered =
+        now.recall::<State>().filter(|state| state.uid == autoscaler.meta.uid).cloned();
+    let mut state = remembered
+        .unwrap_or_else(|| State { uid: autoscaler.meta.uid.clone(), ..State::default() });
     let mut plan = if let Some((rescale, why)) = state.rescale.take().zip(now.refused("update")) {
         state.history.undo_rescale();
         let mut status = Status::of(autoscaler, now);
@@ -89,18 +96,25 @@ fn cycle(view: &View, autoscaler: Autoscaler<'_>, state: &mut State, now: &Now) 
     let mut status = Status::of(autoscaler, now);
     let intents = match target(view, autoscaler) {
         Ok(scale) => match decide(view, autoscaler, &scale, &mut state.history, now, &mut status) {
-            Decision::Read(paths) => return Plan::of(paths.into_iter().map(|path| Intent::Get { path })),
+            Decision::Read(paths) => {
+                return Plan::of(paths.into_iter().map(|path| Intent::Get { path }));
+            }
             Decision::Keep => status.intents(),
             Decision::Rescale(replicas, reason) => {
-                let message = state.rescale.insert(format!("New size: {replicas}; reason: {reason}"));
+                let message =
+                    state.rescale.insert(format!("New size: {replicas}; reason: {reason}"));
                 state.history.record_rescale(replicas - scale.desired, now.steady_us);
                 status.rescaled(replicas);
-                let steps = [resize(autoscaler, &scale, replicas), autoscaler.normal("SuccessfulRescale", &*message)];
+                let steps = [
+                    resize(autoscaler, &scale, replicas),
+                    autoscaler.normal("SuccessfulRescale", &*message),
+                ];
                 vec![Intent::InOrder(steps.into_iter().chain(status.intents()).collect())]
             }
         },
         Err(why) => {
-            let message = format!("the HPA controller was unable to get the target's current scale: {why}");
+            let message =
+                format!("the HPA controller was unable to get the target's current scale: {why}");
             status.condition(ABLE_TO_SCALE, false, "FailedGetScale", &message);
             status.warn("FailedGetScale", why);
             status.intents()
@@ -119,7 +133,11 @@ fn target(view: &View, autoscaler: Autoscaler<'_>) -> Result<Scale, String> {
 }
 
 fn resize(autoscaler: Autoscaler<'_>, scale: &Scale, replicas: i64) -> Intent {
-    let target = Target::of(scale.kind, &autoscaler.meta.namespace, autoscaler.spec().scale_target_ref().name());
+    let target = Target::of(
+        scale.kind,
+        &autoscaler.meta.namespace,
+        autoscaler.spec().scale_target_ref().name(),
+    );
     let patch = typed!(autoscaling_v1::Scale { spec: { replicas } }).into_json();
     Intent::PatchSubresource { target, subresource: "scale", at: None, patch }
 }
@@ -143,9 +161,15 @@ fn decide(
         status.fields.set_desired_replicas(0);
         return Decision::Keep;
     } else if current > max {
-        return Decision::Rescale(max, "Current number of replicas above Spec.MaxReplicas".to_owned());
+        return Decision::Rescale(
+            max,
+            "Current number of replicas above Spec.MaxReplicas".to_owned(),
+        );
     } else if current < min {
-        return Decision::Rescale(min, "Current number of replicas below Spec.MinReplicas".to_owned());
+        return Decision::Rescale(
+            min,
+            "Current number of replicas below Spec.MinReplicas".to_owned(),
+        );
     }
     if spec.metrics().len() > METRICS_MAX {
         let message = format!("the HPA has more than {METRICS_MAX} metrics");
@@ -153,7 +177,10 @@ fn decide(
         status.warn("TooManyMetrics", message);
         return Decision::Keep;
     }
-    let paths = spec.metrics().iter().map(|metric| metrics_api::path(view, autoscaler.meta, scale, Metric::of(metric)));
+    let paths = spec
+        .metrics()
+        .iter()
+        .map(|metric| metrics_api::path(view, autoscaler.meta, scale, Metric::of(metric)));
     let paths: Vec<String> = paths.flatten().collect();
     if paths.iter().any(|path| !now.answers.contains_key(path)) {
         return Decision::Read(paths);
@@ -162,7 +189,8 @@ fn decide(
     let Some(pods) = selected_pods(view, autoscaler, scale, status) else { return Decision::Keep };
     let workload = Workload { view, autoscaler, scale, pods, tolerance: behavior.tolerance(), now };
     let Some(proposal) = largest_proposal(&workload, status) else { return Decision::Keep };
-    let (stable, (reason, message)) = behavior.stabilize(history, current, proposal.replicas, now.steady_us);
+    let (stable, (reason, message)) =
+        behavior.stabilize(history, current, proposal.replicas, now.steady_us);
     status.condition(ABLE_TO_SCALE, true, reason, message);
     let (replicas, (reason, message)) = behavior.limit(history, current, stable, now.steady_us);
     status.condition(SCALING_LIMITED, replicas != stable, reason, message);
@@ -192,12 +220,16 @@ fn selected_pods<'a>(
             let both = format!("[{namespace}/{} {namespace}/{}]", autoscaler.meta.name, rival.name);
             (
                 "AmbiguousSelector",
-                format!("pods by selector {selector} are controlled by more than one HPA (e.g. {both})"),
+                format!(
+                    "pods by selector {selector} are controlled by more than one HPA (e.g. {both})"
+                ),
             )
         }
         Err(why) => (
             "InvalidSelector",
-            format!("couldn't convert selector into a corresponding internal selector object: {why}"),
+            format!(
+                "couldn't convert selector into a corresponding internal selector object: {why}"
+            ),
         ),
     };
     status.condition(SCALING_ACTIVE, false, reason, &message);
@@ -209,12 +241,16 @@ fn selected_pods<'a>(
 /// Another autoscaler whose workload selects one of these pods.
 fn rival<'a>(view: &'a View, autoscaler: Autoscaler<'_>, pods: &[&Pod]) -> Option<&'a Key> {
     let distinct: BTreeMap<_, _> = pods.iter().map(|pod| (&pod.meta.labels, &pod.meta)).collect();
-    let workloads = distinct.values().flat_map(|pod| SCALABLE.map(|kind| view.selecting(kind, pod))).flatten();
+    let workloads =
+        distinct.values().flat_map(|pod| SCALABLE.map(|kind| view.selecting(kind, pod))).flatten();
     let custom = Index::AutoscalersOfCustomKinds(autoscaler.meta.namespace.clone());
-    let indexes: BTreeSet<_> = workloads.map(Index::AutoscalersOfWorkload).chain([custom]).collect();
+    let indexes: BTreeSet<_> =
+        workloads.map(Index::AutoscalersOfWorkload).chain([custom]).collect();
 
-    let mut others =
-        indexes.into_iter().flat_map(|index| view.keys(index)).filter(|key| key.name != autoscaler.meta.name);
+    let mut others = indexes
+        .into_iter()
+        .flat_map(|index| view.keys(index))
+        .filter(|key| key.name != autoscaler.meta.name);
     others.find_map(|key| {
         let selector = Selector::parse(&target(view, view.find(key)?).ok()?.selector).ok()?;
         let overlaps = distinct.keys().any(|labels| selector.matches(|label| labels.get(label)));
@@ -227,9 +263,9 @@ fn largest_proposal(workload: &Workload<'_>, status: &mut Status<'_>) -> Option<
     let metrics = workload.autoscaler.spec().metrics();
     let results: Vec<Result<Proposal, String>> =
         metrics.iter().map(|metric| workload.propose(Metric::of(metric))).collect();
-    let shown = results
-        .iter()
-        .map(|result| result.as_ref().map_or_else(|_| typed!(MetricStatus { type: "" }), |one| one.status.clone()));
+    let shown = results.iter().map(|result| {
+        result.as_ref().map_or_else(|_| typed!(MetricStatus { type: "" }), |one| one.status.clone())
+    });
     status.fields.set_current_metrics(shown.collect::<Vec<_>>());
     let (mut proposals, mut failures) = (Vec::new(), Vec::new());
     for (metric, result) in metrics.iter().zip(results) {
@@ -240,15 +276,28 @@ fn largest_proposal(workload: &Workload<'_>, status: &mut Status<'_>) -> Option<
     }
     failures.iter().for_each(|(reason, why)| status.warn(reason, why.clone()));
     let largest = proposals.into_iter().rev().max_by_key(|proposal| proposal.replicas);
-    if let Some(proposal) = largest.filter(|one| failures.is_empty() || one.replicas >= workload.scale.desired) {
-        let message = format!("the HPA was able to successfully calculate a replica count from {}", proposal.source);
+    if let Some(proposal) =
+        largest.filter(|one| failures.is_empty() || one.replicas >= workload.scale.desired)
+    {
+        let message = format!(
+            "the HPA was able to successfully calculate a replica count from {}",
+            proposal.source
+        );
         status.condition(SCALING_ACTIVE, true, "ValidMetricFound", &message);
         return Some(proposal);
     }
     let (reason, why) = failures.first()?;
-    status.condition(SCALING_ACTIVE, false, reason, &format!("the HPA was unable to compute the replica count: {why}"));
-    let summary =
-        format!("invalid metrics ({} invalid out of {}), first error is: {why}", failures.len(), metrics.len());
+    status.condition(
+        SCALING_ACTIVE,
+        false,
+        reason,
+        &format!("the HPA was unable to compute the replica count: {why}"),
+    );
+    let summary = format!(
+        "invalid metrics ({} invalid out of {}), first error is: {why}",
+        failures.len(),
+        metrics.len()
+    );
     status.warn("FailedComputeMetricsReplicas", summary);
     None
 }

@@ -14,7 +14,10 @@ const READINESS_DELAY_US: i64 = 30_000_000;
 /// Whether a sample of the processor shows the pod starting, and not serving.
 pub(super) fn is_starting(pod: &Pod, sample: Sample, now_us: i64) -> bool {
     let started_us = pod.status().start_time().us();
-    let Some((ready, started_us)) = pod.status().conditions().condition("Ready").zip(started_us) else { return true };
+    let Some((ready, started_us)) = pod.status().conditions().condition("Ready").zip(started_us)
+    else {
+        return true;
+    };
     let changed_us = ready.last_transition_time().us().unwrap_or(0);
     let is_unready = ready.status() == Some(ConditionStatus::False);
     if now_us - started_us < INITIALIZATION_US {
@@ -32,11 +35,16 @@ pub(super) fn request(pod: &Pod, resource: &str, container: Option<&str>) -> Res
         return Ok(whole);
     }
     let sidecars = spec.init_containers().iter().filter(|one| is_sidecar(one));
-    let missing = |one: &Container| format!("missing request for {resource} in container {} of Pod {name}", one.name());
+    let missing = |one: &Container| {
+        format!("missing request for {resource} in container {} of Pod {name}", one.name())
+    };
     let all = spec.containers().iter().chain(sidecars);
     let counted = all.filter(|one| container.is_none_or(|name| one.name() == name));
-    let requests: Vec<i64> =
-        counted.map(|one| of(one.resources()).ok_or_else(|| missing(one))).collect::<Result<_, _>>()?;
+    let requests: Vec<i64> = counted
+        .map(|one| of(one.resources()).ok_or_else(|| missing(one)))
+        .collect::<Result<_, _>>()?;
     let total = requests.into_iter().reduce(i64::saturating_add);
-    total.ok_or_else(|| format!("container {} not found in Pod {name}", container.unwrap_or_default()))
+    total.ok_or_else(|| {
+        format!("container {} not found in Pod {name}", container.unwrap_or_default())
+    })
 }

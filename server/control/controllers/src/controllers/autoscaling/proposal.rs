@@ -46,7 +46,11 @@ struct Load {
 
 impl Load {
     fn plus(self, other: Self) -> Self {
-        Self { pods: self.pods + other.pods, usage: self.usage + other.usage, basis: self.basis + other.basis }
+        Self {
+            pods: self.pods + other.pods,
+            usage: self.usage + other.usage,
+            basis: self.basis + other.basis,
+        }
     }
 
     fn percent(self) -> f64 {
@@ -67,11 +71,17 @@ type Measurement = Result<(i64, MetricValueStatus), String>;
 
 impl Workload<'_> {
     pub(super) fn propose(&self, metric: Metric<'_>) -> Result<Proposal, String> {
-        let custom = |name| self.answer(metric, "custom").map_err(|why| format!("unable to get metric {name}: {why}"));
+        let custom = |name| {
+            self.answer(metric, "custom")
+                .map_err(|why| format!("unable to get metric {name}: {why}"))
+        };
         let (source, measurement) = match metric {
             Metric::Pods(source) => {
                 let name = source.metric().name();
-                (format!("pods metric {name}"), self.by_pods(metric, &metrics_api::pod_samples(custom(name)?)))
+                (
+                    format!("pods metric {name}"),
+                    self.by_pods(metric, &metrics_api::pod_samples(custom(name)?)),
+                )
             }
             Metric::Object(source) => {
                 let (kind, name) = (source.described_object().kind(), source.metric().name());
@@ -79,7 +89,8 @@ impl Workload<'_> {
             }
             Metric::External(source) => {
                 let (namespace, name) = (&self.autoscaler.meta.namespace, source.metric().name());
-                let failed = |why| format!("unable to get external metric {namespace}/{name}: {why}");
+                let failed =
+                    |why| format!("unable to get external metric {namespace}/{name}: {why}");
                 let list = self.answer(metric, "external").map_err(failed)?;
                 (format!("external metric {name}"), self.by_total(source.target(), list))
             }
@@ -90,7 +101,12 @@ impl Workload<'_> {
     }
 
     fn answer(&self, metric: Metric<'_>, api: &str) -> Result<&Value, String> {
-        match self.now.answers.get(&metrics_api::path(self.view, self.autoscaler.meta, self.scale, metric)?) {
+        match self.now.answers.get(&metrics_api::path(
+            self.view,
+            self.autoscaler.meta,
+            self.scale,
+            metric,
+        )?) {
             Some(Ok(list)) if metrics_api::has_items(list) => Ok(list),
             Some(Err(why)) => Err(format!("unable to fetch metrics from {api} metrics API: {why}")),
             _ => Err(format!("no metrics returned from {api} metrics API")),
@@ -102,12 +118,16 @@ impl Workload<'_> {
         let (measure, source) = match (metric.target().average_utilization().is_none(), container) {
             (true, _) => ("usage", "resource"),
             (false, None) => ("utilization", "resource utilization (percentage of request)"),
-            (false, Some(_)) => ("utilization", "container resource utilization (percentage of request)"),
+            (false, Some(_)) => {
+                ("utilization", "container resource utilization (percentage of request)")
+            }
         };
         let measurement = self
             .answer(metric, "resource")
             .map_err(|why| format!("unable to get metrics for resource {resource}: {why}"))
-            .and_then(|list| self.by_pods(metric, &metrics_api::resource_samples(list, resource, container)))
+            .and_then(|list| {
+                self.by_pods(metric, &metrics_api::resource_samples(list, resource, container))
+            })
             .map_err(|why| format!("failed to get {resource} {measure}: {why}"));
         (format!("{resource} {source}"), measurement)
     }
@@ -116,7 +136,9 @@ impl Workload<'_> {
     fn by_pods(&self, metric: Metric<'_>, samples: &Samples<'_>) -> Measurement {
         let target_percent = metric.target().average_utilization().map(|percent| percent as f64);
         let Loads { measured, starting, unmeasured } = self.loads(metric, samples)?;
-        let ratio = |load: Load| target_percent.map_or(load.usage / load.basis, |target| load.percent() / target);
+        let ratio = |load: Load| {
+            target_percent.map_or(load.usage / load.basis, |target| load.percent() / target)
+        };
         let grows = ratio(measured) > 1.0;
         let assumed = if grows {
             measured.plus(starting).plus(unmeasured)
@@ -125,24 +147,33 @@ impl Workload<'_> {
             measured.plus(Load { usage: unmeasured.basis * full, ..unmeasured })
         };
         let (current, wanted) = (self.scale.desired, round_up(ratio(assumed) * assumed.pods));
-        let is_reversed =
-            (ratio(assumed) > 1.0) != grows || (assumed.pods > measured.pods && (wanted > current) != grows);
-        let mut shown = typed!(MetricValueStatus { average_value: quantity(measured.usage / measured.pods) });
+        let is_reversed = (ratio(assumed) > 1.0) != grows
+            || (assumed.pods > measured.pods && (wanted > current) != grows);
+        let mut shown =
+            typed!(MetricValueStatus { average_value: quantity(measured.usage / measured.pods) });
         if target_percent.is_some() {
             shown.set_average_utilization(round_up(measured.percent()));
         }
-        Ok((if is_reversed || self.tolerance.contains(&ratio(assumed)) { current } else { wanted }, shown))
+        Ok((
+            if is_reversed || self.tolerance.contains(&ratio(assumed)) { current } else { wanted },
+            shown,
+        ))
     }
 
     fn loads(&self, metric: Metric<'_>, samples: &Samples<'_>) -> Result<Loads, String> {
-        let ((resource, container), target_value) = (metric.resource(), milli(metric.target().average_value()));
+        let ((resource, container), target_value) =
+            (metric.resource(), milli(metric.target().average_value()));
         let mut loads = Loads::default();
         for pod in self.pods.iter().filter(|pod| !pod.meta.deleting && pod.phase != Phase::Failed) {
             let Some(stored) = self.view.read::<core::Pod>(&pod.meta.key()) else { continue };
-            let basis = target_value.map_or_else(|| pods::request(&stored, resource, container), Ok)?;
-            let is_starting = |sample| resource == "cpu" && pods::is_starting(&stored, sample, self.now.wall_us);
+            let basis =
+                target_value.map_or_else(|| pods::request(&stored, resource, container), Ok)?;
+            let is_starting =
+                |sample| resource == "cpu" && pods::is_starting(&stored, sample, self.now.wall_us);
             let (group, usage) = match samples.get(&*pod.meta.name).copied() {
-                sample if pod.phase == Phase::Pending || sample.is_some_and(is_starting) => (&mut loads.starting, 0),
+                sample if pod.phase == Phase::Pending || sample.is_some_and(is_starting) => {
+                    (&mut loads.starting, 0)
+                }
                 Some(sample) => (&mut loads.measured, sample.milli),
                 None => (&mut loads.unmeasured, 0),
             };
@@ -161,23 +192,32 @@ impl Workload<'_> {
     /// For a metric with one value for the whole workload.
     fn by_total(&self, target: &MetricTarget, list: &Value) -> Measurement {
         let total = metrics_api::total(list) as f64;
-        if let Some(each) =
-            milli(target.average_value()).filter(|_| target.type_() != "Value" || !target.value().is_present())
+        if let Some(each) = milli(target.average_value())
+            .filter(|_| target.type_() != "Value" || !target.value().is_present())
         {
             let (wanted, actual) = (total / each as f64, self.scale.actual as f64);
-            let replicas =
-                if self.tolerance.contains(&(wanted / actual)) { self.scale.actual } else { round_up(wanted) };
+            let replicas = if self.tolerance.contains(&(wanted / actual)) {
+                self.scale.actual
+            } else {
+                round_up(wanted)
+            };
             return Ok((
                 replicas,
-                typed!(MetricValueStatus { average_value: quantity((total / actual.max(1.0)).ceil()) }),
+                typed!(MetricValueStatus {
+                    average_value: quantity((total / actual.max(1.0)).ceil())
+                }),
             ));
         }
-        let ratio =
-            total / milli(target.value()).ok_or("neither a value target nor an average value target was set")? as f64;
+        let ratio = total
+            / milli(target.value())
+                .ok_or("neither a value target nor an average value target was set")?
+                as f64;
         let replicas = match self.scale.desired {
             0 => round_up(ratio),
             current if self.tolerance.contains(&ratio) => current,
-            _ if self.pods.is_empty() => return Err(format!("unable to calculate ready pods: {NO_PODS}")),
+            _ if self.pods.is_empty() => {
+                return Err(format!("unable to calculate ready pods: {NO_PODS}"));
+            }
             _ => round_up(ratio * self.pods.iter().filter(|pod| pod.ready()).count() as f64),
         };
         Ok((replicas, typed!(MetricValueStatus { value: quantity(total) })))

@@ -2,7 +2,8 @@
 
 use api_kinds::equality::same;
 use api_types::autoscaling::{
-    HorizontalPodAutoscaler, HorizontalPodAutoscalerCondition, HorizontalPodAutoscalerStatus, MetricStatus,
+    HorizontalPodAutoscaler, HorizontalPodAutoscalerCondition, HorizontalPodAutoscalerStatus,
+    MetricStatus,
 };
 use api_types::{ConditionStatus, Time, View, typed};
 
@@ -38,7 +39,8 @@ impl<'a> Status<'a> {
 
     pub(super) fn condition(&mut self, type_: &str, holds: bool, reason: &str, message: &str) {
         let status = ConditionStatus::from(holds);
-        let condition = typed!(HorizontalPodAutoscalerCondition { type: type_, status, reason, message });
+        let condition =
+            typed!(HorizontalPodAutoscalerCondition { type: type_, status, reason, message });
         self.fields.conditions_mut().set_condition(condition, self.now_us);
     }
 
@@ -58,10 +60,14 @@ impl<'a> Status<'a> {
     pub(super) fn rescaled(&mut self, replicas: i64) {
         self.fields.set_desired_replicas(replicas);
         self.fields.set_last_scale_time(Time::at(self.now_us));
-        let message = format!("the HPA controller was able to update the target scale to {replicas}");
+        let message =
+            format!("the HPA controller was able to update the target scale to {replicas}");
         self.condition(ABLE_TO_SCALE, true, "SucceededRescale", &message);
-        let (reason, verb) =
-            if replicas == 0 { ("ScaledToZero", "scaled") } else { ("NotScaledToZero", "did not scale") };
+        let (reason, verb) = if replicas == 0 {
+            ("ScaledToZero", "scaled")
+        } else {
+            ("NotScaledToZero", "did not scale")
+        };
         self.condition(
             SCALED_TO_ZERO,
             replicas == 0,
@@ -74,8 +80,18 @@ impl<'a> Status<'a> {
     pub(super) fn intents(self) -> Vec<Intent> {
         let Self { autoscaler, fields, warnings: mut intents, .. } = self;
         let stored = autoscaler.status().json();
-        if fields.json().as_object().into_iter().flatten().any(|(field, value)| !same(&stored[field], value)) {
-            intents.push(Intent::write_status::<HorizontalPodAutoscaler>(autoscaler.meta, None, fields));
+        if fields
+            .json()
+            .as_object()
+            .into_iter()
+            .flatten()
+            .any(|(field, value)| !same(&stored[field], value))
+        {
+            intents.push(Intent::write_status::<HorizontalPodAutoscaler>(
+                autoscaler.meta,
+                None,
+                fields,
+            ));
         }
         intents
     }

@@ -89,8 +89,16 @@ struct Reconciliation<'a> {
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some(complete) = view.with_template::<CronJob>(key) else { return Plan::default() };
     let cron_job = complete.object();
-    let (active, last_us) = (cron_job.status().active().to_vec(), cron_job.status().last_schedule_time().us());
-    let mut sync = Reconciliation { cron_job, now, active, last_us, plan: Plan::default(), reported: Vec::new() };
+    let (active, last_us) =
+        (cron_job.status().active().to_vec(), cron_job.status().last_schedule_time().us());
+    let mut sync = Reconciliation {
+        cron_job,
+        now,
+        active,
+        last_us,
+        plan: Plan::default(),
+        reported: Vec::new(),
+    };
     let schedule = SeenSchedule::of(cron_job, now);
     let jobs = sync.jobs(view);
     let (success, events) = sync.update_active(&jobs);
@@ -103,7 +111,9 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         sync.write_status(None, Vec::new());
     }
     if let Some(why) = now.refused("create") {
-        sync.plan.intents.insert(0, cron_job.warning("FailedCreate", format!("Error creating job: {why}")));
+        sync.plan
+            .intents
+            .insert(0, cron_job.warning("FailedCreate", format!("Error creating job: {why}")));
     }
     sync.plan.remember(schedule);
     sync.plan.observation = Some(now.observe(sync.reported.join("\n")));
@@ -112,7 +122,9 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 
 impl<'a> Reconciliation<'a> {
     fn jobs(&self, view: &'a View) -> Vec<Child<'a>> {
-        let jobs = view.dependents(&self.cron_job.meta.uid).filter(|(id, _)| std::ptr::eq(id.kind(), &JOB));
+        let jobs = view
+            .dependents(&self.cron_job.meta.uid)
+            .filter(|(id, _)| std::ptr::eq(id.kind(), &JOB));
         let jobs = jobs.filter_map(|(_, key)| view.find::<Job>(key));
         let own = jobs.filter(|job| job.meta.is_controlled_by(&self.cron_job.meta.uid));
         let child = |job: Object<'a, Job>| {
@@ -131,7 +143,8 @@ impl<'a> Reconciliation<'a> {
     /// Reports a condition that no write comes with, once while it lasts. `time_us` tells repeated conditions apart.
     fn report(&mut self, event: Intent, time_us: i64) {
         let line = format!("{time_us} {event:?}");
-        let is_known = self.now.last.as_ref().is_some_and(|last| last.what.lines().any(|known| known == line));
+        let is_known =
+            self.now.last.as_ref().is_some_and(|last| last.what.lines().any(|known| known == line));
         if !is_known {
             // At the start of a plan an event does not depend on another intent.
             self.plan.intents.insert(0, event);
@@ -145,7 +158,8 @@ impl<'a> Reconciliation<'a> {
 
     /// Updates the status and reports events. Returns whether the status changes.
     fn write_status(&mut self, success: Option<&str>, events: Vec<Intent>) -> bool {
-        let (meta, old) = (self.cron_job.meta, self.cron_job.status().present().cloned().unwrap_or_default());
+        let (meta, old) =
+            (self.cron_job.meta, self.cron_job.status().present().cloned().unwrap_or_default());
         let mut status = old.clone();
         match self.active.is_empty() {
             true => drop(status.remove(CronJobStatus::ACTIVE)),
@@ -180,39 +194,47 @@ impl<'a> Reconciliation<'a> {
             match (place, job.end) {
                 (Some(place), Some(end)) => {
                     self.active.remove(place);
-                    let message = format!("Saw completed job: {}, condition: {}", job.meta.name, end.type_());
+                    let message =
+                        format!("Saw completed job: {}, condition: {}", job.meta.name, end.type_());
                     events.push(self.cron_job.normal("SawCompletedJob", message));
                 }
                 (None, None) if job.meta.deleting => {}
-                (None, None) if job.time_us.is_some() => self.active.push(typed!(ObjectReference {
-                    kind: JOB.kind,
-                    namespace: job.meta.namespace,
-                    name: job.meta.name,
-                    uid: job.meta.uid,
-                    api_version: JOB.api_version(),
-                    resource_version: job.meta.revision.to_string(),
-                })),
+                (None, None) if job.time_us.is_some() => {
+                    self.active.push(typed!(ObjectReference {
+                        kind: JOB.kind,
+                        namespace: job.meta.namespace,
+                        name: job.meta.name,
+                        uid: job.meta.uid,
+                        api_version: JOB.api_version(),
+                        resource_version: job.meta.revision.to_string(),
+                    }))
+                }
                 (None, None) => {
                     let name = &job.meta.name;
-                    let message = format!("Saw a job that the controller did not create or forgot: {name}");
+                    let message =
+                        format!("Saw a job that the controller did not create or forgot: {name}");
                     self.warn("UnexpectedJob", message, 0);
                 }
                 _ => {}
             }
         }
-        let completed = jobs.iter().filter(|job| job.end.is_some_and(|end| end.type_() == "Complete"));
+        let completed =
+            jobs.iter().filter(|job| job.end.is_some_and(|end| end.type_() == "Complete"));
         (completed.filter_map(|job| job.object.status().completion_time().as_str()).max(), events)
     }
 
     /// Deletes the oldest finished Jobs above the history limits.
     fn delete_history(&mut self, jobs: &[Child<'_>]) {
         let spec = self.cron_job.body.spec();
-        for (end, limit) in
-            [("Complete", spec.successful_jobs_history_limit()), ("Failed", spec.failed_jobs_history_limit())]
-        {
+        for (end, limit) in [
+            ("Complete", spec.successful_jobs_history_limit()),
+            ("Failed", spec.failed_jobs_history_limit()),
+        ] {
             let Some(limit) = limit.and_then(|limit| usize::try_from(limit).ok()) else { continue };
-            let has_ended = |job: &&Child<'_>| job.end.is_some_and(|condition| condition.type_() == end);
-            let mut ended: Vec<&Child<'_>> = jobs.iter().filter(|job| !job.meta.deleting).filter(has_ended).collect();
+            let has_ended =
+                |job: &&Child<'_>| job.end.is_some_and(|condition| condition.type_() == end);
+            let mut ended: Vec<&Child<'_>> =
+                jobs.iter().filter(|job| !job.meta.deleting).filter(has_ended).collect();
             ended.sort_by_key(|job| {
                 let started = job.object.status().start_time().as_str();
                 (started.is_none(), started, &job.meta.name)
@@ -225,10 +247,17 @@ impl<'a> Reconciliation<'a> {
     }
 
     fn delete(&mut self, job: &Child<'_>) {
-        let deletion =
-            Deletion { uid: Some(job.meta.uid.clone()), propagation: Some("Background"), ..Deletion::default() };
-        self.plan.push(Intent::Delete { target: Target::of(&JOB, &job.meta.namespace, &job.meta.name), deletion });
-        let event = self.cron_job.normal("SuccessfulDelete", format!("Deleted job {}", job.meta.name));
+        let deletion = Deletion {
+            uid: Some(job.meta.uid.clone()),
+            propagation: Some("Background"),
+            ..Deletion::default()
+        };
+        self.plan.push(Intent::Delete {
+            target: Target::of(&JOB, &job.meta.namespace, &job.meta.name),
+            deletion,
+        });
+        let event =
+            self.cron_job.normal("SuccessfulDelete", format!("Deleted job {}", job.meta.name));
         self.plan.push(event);
         self.active.retain(|reference| reference.uid() != job.meta.uid);
     }
@@ -266,15 +295,22 @@ impl<'a> Reconciliation<'a> {
         if let Some(next_us) = schedule.next_us(time_us, &zone) {
             self.plan.again_at(next_us);
         }
-        let deadline_us = spec.starting_deadline_seconds().map(|seconds| seconds.saturating_mul(1_000_000));
+        let deadline_us =
+            spec.starting_deadline_seconds().map(|seconds| seconds.saturating_mul(1_000_000));
         if deadline_us.is_some_and(|deadline_us| time_us.saturating_add(deadline_us) < now_us) {
-            let message = format!("Missed scheduled time to start a job: {}", time::rfc1123(time_us));
+            let message =
+                format!("Missed scheduled time to start a job: {}", time::rfc1123(time_us));
             return self.warn("MissSchedule", message, time_us);
         }
-        let counted_us = deadline_us.map_or(first_us, |deadline_us| first_us.max(now_us.saturating_sub(deadline_us)));
+        let counted_us = deadline_us
+            .map_or(first_us, |deadline_us| first_us.max(now_us.saturating_sub(deadline_us)));
         if missed(&schedule, &zone, counted_us, now_us) > MISSED_MAX {
             let advice = "Set or decrease .spec.startingDeadlineSeconds or check clock skew";
-            self.warn("TooManyMissedTimes", format!("too many missed start times. {advice}"), time_us);
+            self.warn(
+                "TooManyMissedTimes",
+                format!("too many missed start times. {advice}"),
+                time_us,
+            );
         }
         let name = self.name_at(time_us);
         if view.meta(&JOB, &Key::new(&self.cron_job.meta.namespace, &name)).is_some() {
@@ -288,7 +324,8 @@ impl<'a> Reconciliation<'a> {
                 return self.report(self.cron_job.normal("JobAlreadyActive", message), time_us);
             }
             Some(ConcurrencyPolicy::Replace) => {
-                let is_active = |job: &&Child<'_>| self.active.iter().any(|one| one.uid() == job.meta.uid);
+                let is_active =
+                    |job: &&Child<'_>| self.active.iter().any(|one| one.uid() == job.meta.uid);
                 let replaced: Vec<&Child<'_>> = jobs.iter().filter(is_active).collect();
                 replaced.into_iter().for_each(|job| self.delete(job));
             }
@@ -299,12 +336,20 @@ impl<'a> Reconciliation<'a> {
 
     fn create(&mut self, name: &str, time: &str) {
         let (template, owner) = (self.cron_job.spec().job_template(), self.cron_job.meta);
-        let mut metadata =
-            typed!(ObjectMeta { name, namespace: owner.namespace, owner_references: [managed_by(&CRON_JOB, owner)] });
+        let mut metadata = typed!(ObjectMeta {
+            name,
+            namespace: owner.namespace,
+            owner_references: [managed_by(&CRON_JOB, owner)]
+        });
         metadata.copy_from(template.metadata(), ObjectMeta::LABELS);
         metadata.copy_from(template.metadata(), ObjectMeta::ANNOTATIONS);
         metadata.annotations_mut().insert(TIME, time);
-        let job = typed!(Job { api_version: JOB.api_version(), kind: JOB.kind, metadata, spec: template.spec() });
+        let job = typed!(Job {
+            api_version: JOB.api_version(),
+            kind: JOB.kind,
+            metadata,
+            spec: template.spec()
+        });
         self.plan.push(Intent::create(&owner.namespace, name, job));
         let event = self.cron_job.normal("SuccessfulCreate", format!("Created job {name}"));
         self.plan.push(event);
@@ -318,10 +363,13 @@ fn last_until(schedule: &Schedule, zone: &Zone, first_us: i64, now_us: i64) -> i
         return now_us - (now_us - first_us) % (seconds * 1_000_000);
     }
     let mut back_us = 60_000_000;
-    let next = |after_us: i64| schedule.next_us(after_us, zone).filter(|next_us| *next_us <= now_us);
+    let next =
+        |after_us: i64| schedule.next_us(after_us, zone).filter(|next_us| *next_us <= now_us);
     while back_us < now_us - first_us {
         if let Some(found_us) = next(now_us - back_us) {
-            return std::iter::successors(Some(found_us), |last_us| next(*last_us)).last().unwrap_or(found_us);
+            return std::iter::successors(Some(found_us), |last_us| next(*last_us))
+                .last()
+                .unwrap_or(found_us);
         }
         back_us *= 2;
     }
@@ -330,7 +378,9 @@ fn last_until(schedule: &Schedule, zone: &Zone, first_us: i64, now_us: i64) -> i
 
 /// An estimate of the number of scheduled times in a period, from the interval between the first two, as in Kubernetes.
 fn missed(schedule: &Schedule, zone: &Zone, since_us: i64, now_us: i64) -> i64 {
-    let second_us =
-        schedule.next_us(since_us, zone).and_then(|first_us| Some((first_us, schedule.next_us(first_us, zone)?)));
-    second_us.map_or(0, |(first_us, second_us)| (now_us - since_us) / (second_us - first_us).max(1) + 1)
+    let second_us = schedule
+        .next_us(since_us, zone)
+        .and_then(|first_us| Some((first_us, schedule.next_us(first_us, zone)?)));
+    second_us
+        .map_or(0, |(first_us, second_us)| (now_us - since_us) / (second_us - first_us).max(1) + 1)
 }

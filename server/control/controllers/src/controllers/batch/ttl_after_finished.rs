@@ -6,7 +6,8 @@ use api_types::batch::Job;
 use super::job::finished;
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("ttl-after-finished-controller", wakes, reconcile).of(&JOB);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("ttl-after-finished-controller", wakes, reconcile).of(&JOB);
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     let expires = change.is(&JOB) && expires_us(view, &change.key).is_some();
@@ -15,7 +16,9 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
-    let (Some(at_us), Some(meta)) = (expires_us(view, key), view.meta(&JOB, key)) else { return plan };
+    let (Some(at_us), Some(meta)) = (expires_us(view, key), view.meta(&JOB, key)) else {
+        return plan;
+    };
     if now.wall_us < at_us {
         plan.again_at(at_us);
         return plan;

@@ -9,24 +9,36 @@ use api_types::{View as _, typed};
 use super::{profiles, request};
 use crate::{Controller, Intent, Key, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller =
-    Controller::new("certificatesigningrequest-approving-controller", request::wakes, |view, key, _| {
-        Plan::of(approval(view, key))
-    })
-    .of(&CERTIFICATE_SIGNING_REQUEST);
+pub(crate) static CONTROLLER: Controller = Controller::new(
+    "certificatesigningrequest-approving-controller",
+    request::wakes,
+    |view, key, _| Plan::of(approval(view, key)),
+)
+.of(&CERTIFICATE_SIGNING_REQUEST);
 
 fn approval(view: &View, key: &Key) -> Option<Intent> {
-    let object = request::open(view, key)
-        .filter(|one| one.spec().signer_name() == KUBELET_CLIENT && !request::has_condition(*one, "Approved"))?;
+    let object = request::open(view, key).filter(|one| {
+        one.spec().signer_name() == KUBELET_CLIENT && !request::has_condition(*one, "Approved")
+    })?;
     let is_own = object.spec().username() == profiles::accepted(&object).ok()?.common_name;
     let (subresources, whose): (&[&str], _) =
         if is_own { (&["selfnodeclient", "nodeclient"], "self ") } else { (&["nodeclient"], "") };
-    let message = format!("Auto approving {whose}kubelet client certificate after SubjectAccessReview.");
+    let message =
+        format!("Auto approving {whose}kubelet client certificate after SubjectAccessReview.");
     let status = request::with_condition(object, "Approved", "AutoApproved", &message);
     let patch = typed!(CertificateSigningRequest { status }).into_json();
     let target = Target::of(object.kind, "", &key.name);
     Some(Intent::InOrder(vec![
-        Intent::AuthorizeCreation { user: object.spec().json().clone(), target: target.clone(), subresources },
-        Intent::PatchSubresource { target, subresource: "approval", at: Some(object.meta.revision), patch },
+        Intent::AuthorizeCreation {
+            user: object.spec().json().clone(),
+            target: target.clone(),
+            subresources,
+        },
+        Intent::PatchSubresource {
+            target,
+            subresource: "approval",
+            at: Some(object.meta.revision),
+            patch,
+        },
     ]))
 }

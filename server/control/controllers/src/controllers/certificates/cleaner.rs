@@ -10,11 +10,12 @@ use super::request::{self, Request};
 use crate::objects::Object;
 use crate::{Controller, Intent, Now, Plan};
 
-pub(crate) static SIGNING_REQUESTS: Controller =
-    Controller::new("certificatesigningrequest-cleaner-controller", request::wakes, |view, key, now| {
-        delete_when_due(view.find(key), end_us, now)
-    })
-    .of(&CERTIFICATE_SIGNING_REQUEST);
+pub(crate) static SIGNING_REQUESTS: Controller = Controller::new(
+    "certificatesigningrequest-cleaner-controller",
+    request::wakes,
+    |view, key, now| delete_when_due(view.find(key), end_us, now),
+)
+.of(&CERTIFICATE_SIGNING_REQUEST);
 
 pub(crate) static POD_REQUESTS: Controller = Controller::new(
     "podcertificaterequest-cleaner-controller",
@@ -31,12 +32,18 @@ const WAITING_US: i64 = 24 * 60 * MINUTE_US;
 /// A kubelet that has no answer by then asks again.
 const POD_REQUEST_US: i64 = 15 * MINUTE_US;
 
-fn delete_when_due<K>(object: Option<Object<'_, K>>, end_us: fn(Object<'_, K>) -> Option<i64>, now: &Now) -> Plan {
+fn delete_when_due<K>(
+    object: Option<Object<'_, K>>,
+    end_us: fn(Object<'_, K>) -> Option<i64>,
+    now: &Now,
+) -> Plan {
     let Some(object) = object.filter(|object| !object.meta.deleting) else {
         return Plan::default();
     };
     match end_us(object) {
-        Some(end_us) if end_us <= now.wall_us => Plan::of([Intent::delete(object.kind, object.meta)]),
+        Some(end_us) if end_us <= now.wall_us => {
+            Plan::of([Intent::delete(object.kind, object.meta)])
+        }
         again_at_us => Plan { again_at_us, ..Plan::default() },
     }
 }
@@ -56,6 +63,10 @@ fn end_us(object: Request<'_>) -> Option<i64> {
     });
     let pem = x509::bytes(object.status().json_at(CertificateSigningRequestStatus::CERTIFICATE));
     let certificate = x509::certificates(&pem).into_iter().flatten().next();
-    let expiry_us = certificate.map(|certificate| certificate.not_after_s.saturating_mul(1_000_000));
-    by_conditions.chain(expiry_us).min().or_else(|| Some(object.metadata().creation_timestamp().us()? + WAITING_US))
+    let expiry_us =
+        certificate.map(|certificate| certificate.not_after_s.saturating_mul(1_000_000));
+    by_conditions
+        .chain(expiry_us)
+        .min()
+        .or_else(|| Some(object.metadata().creation_timestamp().us()? + WAITING_US))
 }

@@ -22,12 +22,17 @@ pub(super) fn accepted(object: &CertificateSigningRequest) -> Result<Certificate
 }
 
 fn check_usages(usages: &ListOf<KeyUsage>, is_serving: bool) -> Result<(), String> {
-    let (side, purpose) = if is_serving { ("server", KeyUsage::ServerAuth) } else { ("client", KeyUsage::ClientAuth) };
+    let (side, purpose) = if is_serving {
+        ("server", KeyUsage::ServerAuth)
+    } else {
+        ("client", KeyUsage::ClientAuth)
+    };
     let allowed = [KeyUsage::DigitalSignature, KeyUsage::KeyEncipherment, purpose].map(Some);
     match usages.iter().find(|usage| !allowed.contains(usage)) {
-        Some(other) => {
-            Err(format!("invalid usage for {side} certificate: {}", other.map_or("unknown", KeyUsage::as_str)))
-        }
+        Some(other) => Err(format!(
+            "invalid usage for {side} certificate: {}",
+            other.map_or("unknown", KeyUsage::as_str)
+        )),
         None if usages.iter().any(|usage| usage == Some(purpose)) => Ok(()),
         None => Err(format!("missing required usage for {side} certificate: {purpose}")),
     }
@@ -56,8 +61,15 @@ fn check_kubelet(request: &CertificateRequest, is_serving: bool) -> Result<(), &
 }
 
 /// A kubelet's serving certificate names hosts and addresses, and its client certificate names nothing.
-fn check_alternative_names(names: &[AlternativeName], is_serving: bool) -> Result<(), &'static str> {
-    if is_serving && !names.iter().any(|name| matches!(name, AlternativeName::Dns(_) | AlternativeName::Ip(_))) {
+fn check_alternative_names(
+    names: &[AlternativeName],
+    is_serving: bool,
+) -> Result<(), &'static str> {
+    if is_serving
+        && !names
+            .iter()
+            .any(|name| matches!(name, AlternativeName::Dns(_) | AlternativeName::Ip(_)))
+    {
         return Err("DNS or IP subjectAltName is required");
     }
     names.iter().try_for_each(|name| match name {

@@ -24,7 +24,8 @@ pub(super) fn has_condition(request: Request<'_>, type_: &str) -> bool {
 /// The request of a key, if it may still get a certificate.
 pub(super) fn open<'a>(view: &'a View, key: &Key) -> Option<Request<'a>> {
     let request = view.find(key)?;
-    (!is_issued(request) && !has_condition(request, "Denied") && !has_condition(request, "Failed")).then_some(request)
+    (!is_issued(request) && !has_condition(request, "Denied") && !has_condition(request, "Failed"))
+        .then_some(request)
 }
 
 /// The fields of a status with one more condition. The API sets its times.
@@ -34,7 +35,8 @@ pub(super) fn with_condition(
     reason: &str,
     message: &str,
 ) -> CertificateSigningRequestStatus {
-    let mut status = typed!(CertificateSigningRequestStatus { conditions: request.status().conditions() });
+    let mut status =
+        typed!(CertificateSigningRequestStatus { conditions: request.status().conditions() });
     fill!(status, conditions: [{ type: type_, status: ConditionStatus::True, reason, message }]);
     status
 }

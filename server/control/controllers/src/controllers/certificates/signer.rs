@@ -7,11 +7,12 @@ use api_types::View as _;
 use super::{profiles, request};
 use crate::{Controller, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller =
-    Controller::new("certificatesigningrequest-signing-controller", request::wakes, |view, key, now| {
-        Plan::of(signing(view, key, now))
-    })
-    .of(&CERTIFICATE_SIGNING_REQUEST);
+pub(crate) static CONTROLLER: Controller = Controller::new(
+    "certificatesigningrequest-signing-controller",
+    request::wakes,
+    |view, key, now| Plan::of(signing(view, key, now)),
+)
+.of(&CERTIFICATE_SIGNING_REQUEST);
 
 /// A year: the default of kube-controller-manager's `--cluster-signing-duration`.
 const DURATION_MAX_S: i64 = 365 * 24 * 3600;
@@ -26,11 +27,25 @@ fn signing(view: &View, key: &Key, now: &Now) -> Option<Intent> {
         return None;
     }
     if let Err(why) = profiles::accepted(&object) {
-        return Some(object.patch_status(request::with_condition(object, "Failed", "SignerValidationFailure", &why)));
+        return Some(object.patch_status(request::with_condition(
+            object,
+            "Failed",
+            "SignerValidationFailure",
+            &why,
+        )));
     }
-    let duration_s = object.spec().expiration_seconds().map_or(DURATION_MAX_S, |asked| asked.min(DURATION_MAX_S));
+    let duration_s = object
+        .spec()
+        .expiration_seconds()
+        .map_or(DURATION_MAX_S, |asked| asked.min(DURATION_MAX_S));
     let start_s = now.wall_us / 1_000_000 - BACKDATE_S;
-    let validity_s = start_s..start_s + duration_s + if duration_s < SHORT_S { BACKDATE_S } else { 0 };
+    let validity_s =
+        start_s..start_s + duration_s + if duration_s < SHORT_S { BACKDATE_S } else { 0 };
     let target = Target::of(object.kind, "", &key.name);
-    Some(Intent::IssueCertificate { target, at: object.meta.revision, request: object.json().clone(), validity_s })
+    Some(Intent::IssueCertificate {
+        target,
+        at: object.meta.revision,
+        request: object.json().clone(),
+        validity_s,
+    })
 }

@@ -9,8 +9,12 @@ use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
 pub(crate) static CONTROLLER: Controller = Controller {
     at_start: |_| vec![Key::new("", NAME)],
-    ..Controller::new("kube-apiserver-serving-clustertrustbundle-publisher-controller", wakes, reconcile)
-        .of(&CLUSTER_TRUST_BUNDLE)
+    ..Controller::new(
+        "kube-apiserver-serving-clustertrustbundle-publisher-controller",
+        wakes,
+        reconcile,
+    )
+    .of(&CLUSTER_TRUST_BUNDLE)
 };
 
 const SIGNER: &str = "kubernetes.io/kube-apiserver-serving";
@@ -22,7 +26,11 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
 
 fn reconcile(view: &View, key: &Key, _: &Now) -> Plan {
     // The API takes nothing but certificates of authorities.
-    if !x509::certificates(view.ca_pem.as_bytes()).iter().flatten().any(|certificate| certificate.is_ca) {
+    if !x509::certificates(view.ca_pem.as_bytes())
+        .iter()
+        .flatten()
+        .any(|certificate| certificate.is_ca)
+    {
         return Plan::default();
     }
     let bundle = typed!(ClusterTrustBundle { metadata: { name: NAME }, spec: { signer_name: SIGNER, trust_bundle: view.ca_pem } });

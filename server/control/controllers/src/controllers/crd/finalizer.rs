@@ -27,20 +27,32 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let meta = view
         .meta(&CUSTOM_RESOURCE_DEFINITION, key)
         .filter(|meta| meta.deleting && meta.has_finalizer(CLEANUP_FINALIZER));
-    let Some((meta, crd)) = meta.zip(view.definitions.get(&key.name)) else { return Plan::default() };
+    let Some((meta, crd)) = meta.zip(view.definitions.get(&key.name)) else {
+        return Plan::default();
+    };
     let mut status = StatusPatch::new(crd, now);
-    let has_reason = |reason: &str| crd.conditions().iter().any(|condition| condition.reason == reason);
+    let has_reason =
+        |reason: &str| crd.conditions().iter().any(|condition| condition.reason == reason);
     // Watchers see the deletion in progress even if there are no objects.
     let is_pending = has_reason("InstanceDeletionPending");
-    let Some(kind) = crd.storage_kind().filter(|kind| is_pending || view.entries(kind, "").next().is_some()) else {
+    let Some(kind) =
+        crd.storage_kind().filter(|kind| is_pending || view.entries(kind, "").next().is_some())
+    else {
         if meta.finalizers.len() > 1 {
-            status.set_condition("Terminating", false, "InstanceDeletionCompleted", "removed all instances");
+            status.set_condition(
+                "Terminating",
+                false,
+                "InstanceDeletionCompleted",
+                "removed all instances",
+            );
         }
-        let release = || Intent::remove_finalizer(&CUSTOM_RESOURCE_DEFINITION, meta, CLEANUP_FINALIZER);
+        let release =
+            || Intent::remove_finalizer(&CUSTOM_RESOURCE_DEFINITION, meta, CLEANUP_FINALIZER);
         return Plan::of([status.intent(view).unwrap_or_else(release)]);
     };
-    let live =
-        view.entries(kind, "").filter(|(key, _)| view.look_up(id_of(kind), key).is_none_or(|meta| !meta.deleting));
+    let live = view
+        .entries(kind, "")
+        .filter(|(key, _)| view.look_up(id_of(kind), key).is_none_or(|meta| !meta.deleting));
     let delete = |(key, _): (Key, _)| Intent::Delete {
         target: Target::of(kind, &key.namespace, &key.name),
         deletion: Deletion::default(),

@@ -12,7 +12,8 @@ use api_types::apiextensions::CustomResourceDefinitionNames;
 use super::status::StatusPatch;
 use crate::{Change, Controller, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("crd-naming-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("crd-naming-controller", wakes, reconcile);
 
 /// The reason and message of the condition NamesAccepted when it is false.
 type Conflict = (&'static str, String);
@@ -26,12 +27,19 @@ struct Holders<'a> {
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
     let name = change.is(&CUSTOM_RESOURCE_DEFINITION).then_some(&change.key.name);
-    name.and_then(|name| name.split_once('.')).map(|(_, group)| Key::new("", group)).into_iter().collect()
+    name.and_then(|name| name.split_once('.'))
+        .map(|(_, group)| Key::new("", group))
+        .into_iter()
+        .collect()
 }
 
 fn reconcile(view: &View, group: &Key, now: &Now) -> Plan {
-    let definitions: Vec<&Crd> =
-        view.definitions.values().map(|crd| &**crd).filter(|crd| crd.spec.group == group.name).collect();
+    let definitions: Vec<&Crd> = view
+        .definitions
+        .values()
+        .map(|crd| &**crd)
+        .filter(|crd| crd.spec.group == group.name)
+        .collect();
     let mut holders = Holders::default();
     definitions.iter().for_each(|crd| holders.insert(crd));
     Plan::of(definitions.into_iter().filter_map(|crd| status(crd, &mut holders, now).intent(view)))
@@ -49,21 +57,36 @@ fn status<'a>(crd: &'a Crd, holders: &mut Holders<'a>, now: &Now) -> StatusPatch
         );
     }
     // A write after every change of the schema would make the next update of its author conflict.
-    if crd.is_established() && crd.holds("NamesAccepted") && crd.spec.names == crd.status.accepted_names {
+    if crd.is_established()
+        && crd.holds("NamesAccepted")
+        && crd.spec.names == crd.status.accepted_names
+    {
         return patch;
     }
     let (names, conflict) = holders.claim(crd);
     if names != crd.status.accepted_names {
-        patch.fields.set_accepted_names(CustomResourceDefinitionNames::from_json(to_value(names).unwrap_or_default()));
+        patch.fields.set_accepted_names(CustomResourceDefinitionNames::from_json(
+            to_value(names).unwrap_or_default(),
+        ));
     }
     match &conflict {
         None => patch.set_condition("NamesAccepted", true, "NoConflicts", "no conflicts found"),
         Some((reason, message)) => patch.set_condition("NamesAccepted", false, reason, message),
     }
     if conflict.is_none() && !crd.is_established() && crd.has_invalid_ca_bundle() {
-        patch.set_condition("Established", false, "InvalidCABundle", "The conversion webhook CABundle is invalid");
+        patch.set_condition(
+            "Established",
+            false,
+            "InvalidCABundle",
+            "The conversion webhook CABundle is invalid",
+        );
     } else if conflict.is_none() || crd.is_established() {
-        patch.set_condition("Established", true, "InitialNamesAccepted", "the initial names have been accepted");
+        patch.set_condition(
+            "Established",
+            true,
+            "InitialNamesAccepted",
+            "the initial names have been accepted",
+        );
     } else {
         patch.set_condition("Established", false, "NotAccepted", "not all names are accepted");
     }
@@ -74,18 +97,22 @@ impl<'a> Holders<'a> {
     fn insert(&mut self, crd: &'a Crd) {
         let names = &crd.status.accepted_names;
         let held = |name: &'a String| (name.as_str(), crd.name());
-        self.resources.extend([&names.plural, &names.singular].into_iter().chain(&names.short_names).map(held));
+        self.resources.extend(
+            [&names.plural, &names.singular].into_iter().chain(&names.short_names).map(held),
+        );
         self.kinds.extend([&names.kind, &names.list_kind].map(held));
     }
 
     /// The names that a definition has after asking for those of its spec, and the last conflict.
     fn claim(&mut self, crd: &'a Crd) -> (Names, Option<Conflict>) {
         let wanted = &crd.spec.names;
-        let mut names = Names { categories: wanted.categories.clone(), ..crd.status.accepted_names.clone() };
+        let mut names =
+            Names { categories: wanted.categories.clone(), ..crd.status.accepted_names.clone() };
         let mut conflict = None;
         let mut take = |holders: &mut BTreeMap<&'a str, &'a str>, wanted: &'a [String], reason| {
-            let used =
-                wanted.iter().find(|name| holders.get(name.as_str()).is_some_and(|holder| *holder != crd.name()));
+            let used = wanted.iter().find(|name| {
+                holders.get(name.as_str()).is_some_and(|holder| *holder != crd.name())
+            });
             match used {
                 Some(name) => conflict = Some((reason, format!("{name:?} is already in use"))),
                 None => holders.extend(wanted.iter().map(|name| (name.as_str(), crd.name()))),

@@ -26,10 +26,13 @@ impl<'a> StatusPatch<'a> {
 
     /// Sets a condition for the current generation.
     pub(super) fn set_condition(&mut self, ty: &str, holds: bool, reason: &str, message: &str) {
-        let (status, observed_generation) = (ConditionStatus::from(holds), self.crd.metadata.generation);
-        let same_status = self.crd.conditions().iter().find(|old| old.ty == ty && old.status == status.as_str());
+        let (status, observed_generation) =
+            (ConditionStatus::from(holds), self.crd.metadata.generation);
+        let same_status =
+            self.crd.conditions().iter().find(|old| old.ty == ty && old.status == status.as_str());
         if same_status.is_none_or(|old| {
-            (&*old.reason, &*old.message, old.observed_generation) != (reason, message, observed_generation)
+            (&*old.reason, &*old.message, old.observed_generation)
+                != (reason, message, observed_generation)
         }) {
             self.conditions.push(typed!(CustomResourceDefinitionCondition {
                 type: ty,

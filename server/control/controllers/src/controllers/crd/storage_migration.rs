@@ -55,7 +55,9 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if !change.is(&CUSTOM_RESOURCE_DEFINITION) {
         return change.key_if(&STORAGE_VERSION_MIGRATION);
     }
-    let waiting = view.all::<StorageVersionMigration>("").filter(|(_, one)| one.status().conditions().is_empty());
+    let waiting = view
+        .all::<StorageVersionMigration>("")
+        .filter(|(_, one)| one.status().conditions().is_empty());
     waiting.map(|(key, _)| key.clone()).collect()
 }
 
@@ -81,7 +83,9 @@ impl Migration<'_> {
     fn wait_for_resource(&self) -> Plan {
         let created_us = self.object.meta.created_us;
         match created_us + RESOURCE_PATIENCE_US {
-            end_us if self.now.wall_us < end_us => Plan { again_at_us: Some(end_us), ..Plan::default() },
+            end_us if self.now.wall_us < end_us => {
+                Plan { again_at_us: Some(end_us), ..Plan::default() }
+            }
             _ => self.end(Err("resource does not exist in discovery")),
         }
     }
@@ -92,7 +96,9 @@ impl Migration<'_> {
         let mut conditions = self.object.status().conditions().clone();
         conditions.set_condition(running, self.now.wall_us);
         let resource_version = self.view.revision().to_string();
-        let started = self.object.patch_status(typed!(StorageVersionMigrationStatus { resource_version, conditions }));
+        let started = self
+            .object
+            .patch_status(typed!(StorageVersionMigrationStatus { resource_version, conditions }));
         self.with_definition(started, |status| {
             status.set_condition("StorageMigrating", true, "MigrationRunning", message)
         })
@@ -105,14 +111,19 @@ impl Migration<'_> {
             Some(_) => progress.refusals += 1,
             None => progress = Progress { done: progress.sent.clone(), refusals: 0, ..progress },
         }
-        let is_due = |entry: &Entry| entry.mod_revision <= started_at && *entry.key > *progress.done;
-        let mut batch: Vec<_> = self.view.entries(kind, "").filter(|(_, entry)| is_due(entry)).take(BATCH).collect();
+        let is_due =
+            |entry: &Entry| entry.mod_revision <= started_at && *entry.key > *progress.done;
+        let mut batch: Vec<_> =
+            self.view.entries(kind, "").filter(|(_, entry)| is_due(entry)).take(BATCH).collect();
         match batch.last() {
             Some((_, last)) => progress.sent = last.key.to_vec(),
             // A master that lagged may have written the earlier version after the start, or the version has changed again.
-            None if kind.is_custom() => {
-                batch.extend(self.view.entries(kind, "").filter(|(_, entry)| !is_stored_as(kind, entry)).take(BATCH))
-            }
+            None if kind.is_custom() => batch.extend(
+                self.view
+                    .entries(kind, "")
+                    .filter(|(_, entry)| !is_stored_as(kind, entry))
+                    .take(BATCH),
+            ),
             None => {}
         }
         let patches = batch.iter().map(|(key, entry)| Intent::Patch {
@@ -128,19 +139,30 @@ impl Migration<'_> {
 
     /// Ends it with the kind that all objects are stored as, or with the reason of its failure.
     fn end(&self, result: Result<&Kind, &str>) -> Plan {
-        let (outcome, message) =
-            result.map_or_else(|why| ("Failed", why), |_| ("Succeeded", "All objects are migrated"));
+        let (outcome, message) = result
+            .map_or_else(|why| ("Failed", why), |_| ("Succeeded", "All objects are migrated"));
         let running = typed!(Condition { type: "Running", status: False, reason: "MigrationCompleted", message });
         let reason = format!("StorageVersionMigration{outcome}");
         let mut conditions = self.object.status().conditions().clone();
         conditions.set_condition(running, self.now.wall_us);
-        conditions.set_condition(typed!(Condition { type: outcome, status: True, reason, message }), self.now.wall_us);
-        self.with_definition(self.object.patch_status(typed!(StorageVersionMigrationStatus { conditions })), |status| {
-            status.set_condition("StorageMigrating", false, &format!("Migration{outcome}"), message);
-            if let Ok(kind) = result {
-                status.fields.set_stored_versions([kind.version]);
-            }
-        })
+        conditions.set_condition(
+            typed!(Condition { type: outcome, status: True, reason, message }),
+            self.now.wall_us,
+        );
+        self.with_definition(
+            self.object.patch_status(typed!(StorageVersionMigrationStatus { conditions })),
+            |status| {
+                status.set_condition(
+                    "StorageMigrating",
+                    false,
+                    &format!("Migration{outcome}"),
+                    message,
+                );
+                if let Ok(kind) = result {
+                    status.fields.set_stored_versions([kind.version]);
+                }
+            },
+        )
     }
 
     /// A write to the migration, after one to the status of the definition if there is one.
@@ -161,7 +183,8 @@ struct TypeMeta {
 }
 
 fn is_stored_as(kind: &Kind, entry: &Entry) -> bool {
-    api_json::from_slice(&entry.value()).is_ok_and(|found: TypeMeta| found.api_version == kind.api_version())
+    api_json::from_slice(&entry.value())
+        .is_ok_and(|found: TypeMeta| found.api_version == kind.api_version())
 }
 
 #[cfg(test)]

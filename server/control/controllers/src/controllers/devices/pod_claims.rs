@@ -14,7 +14,8 @@ use crate::objects::{Object, Pod};
 use crate::size::PLAN_BYTES_MAX;
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("resource_claim", wakes, reconcile).of(&POD);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("resource_claim", wakes, reconcile).of(&POD);
 
 /// The annotation of a generated claim: its name in the pod's spec.
 pub(super) const POD_CLAIM_NAME: &str = "resource.kubernetes.io/pod-claim-name";
@@ -24,18 +25,24 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         return view.keys(Index::PodsOfResourceClaim(change.key.clone())).cloned().collect();
     }
     if change.is(&RESOURCE_CLAIM_TEMPLATE) {
-        return view.keys(Index::PodsLackingClaims(change.key.namespace.clone())).cloned().collect();
+        return view
+            .keys(Index::PodsLackingClaims(change.key.namespace.clone()))
+            .cloned()
+            .collect();
     }
-    let pods = change.both_pods().filter(|pod| pod.lacks_claims() || pod.resource_claims().next().is_some());
+    let pods = change
+        .both_pods()
+        .filter(|pod| pod.lacks_claims() || pod.resource_claims().next().is_some());
     pods.map(|pod| pod.meta.key()).collect()
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     match view.pods.get(key).filter(|pod| pod.active()) {
         Some(pod) if pod.lacks_claims() => generate(view, pod, now),
-        Some(pod) if !pod.node.is_empty() => {
-            Plan::of(pod.resource_claims().filter_map(|claim| reserve(view.find::<ResourceClaim>(&claim)?, pod)))
-        }
+        Some(pod) if !pod.node.is_empty() => Plan::of(
+            pod.resource_claims()
+                .filter_map(|claim| reserve(view.find::<ResourceClaim>(&claim)?, pod)),
+        ),
         _ => Plan::default(),
     }
 }
@@ -45,8 +52,10 @@ fn generate(view: &View, pod: &Pod, now: &Now) -> Plan {
     let Some(stored) = view.read::<core::Pod>(&pod.meta.key()) else { return Plan::default() };
     let recorded = stored.status().resource_claim_statuses().as_slice();
     let (mut statuses, mut creations, mut warnings) = (recorded.to_vec(), Vec::new(), Vec::new());
-    let recorded_names: BTreeSet<&str> = recorded.iter().map(PodResourceClaimStatus::name).collect();
-    let owned = view.dependents(&pod.meta.uid).filter_map(|(_, key)| view.find::<ResourceClaim>(key));
+    let recorded_names: BTreeSet<&str> =
+        recorded.iter().map(PodResourceClaimStatus::name).collect();
+    let owned =
+        view.dependents(&pod.meta.uid).filter_map(|(_, key)| view.find::<ResourceClaim>(key));
     let mut by_name = BTreeMap::new();
     for claim in owned.filter(|claim| claim.meta.is_controlled_by(&pod.meta.uid)) {
         by_name.entry(claim.annotation(POD_CLAIM_NAME)).or_insert(claim);
@@ -58,7 +67,10 @@ fn generate(view: &View, pod: &Pod, now: &Now) -> Plan {
             continue;
         }
         if let Some(claim) = by_name.get(&Some(name)) {
-            statuses.push(typed!(PodResourceClaimStatus { name, resource_claim_name: claim.meta.name }));
+            statuses.push(typed!(PodResourceClaimStatus {
+                name,
+                resource_claim_name: claim.meta.name
+            }));
             continue;
         }
         if bytes >= PLAN_BYTES_MAX {
@@ -72,8 +84,9 @@ fn generate(view: &View, pod: &Pod, now: &Now) -> Plan {
         };
         creations.extend(creation);
         let message = failure.map(|why| format!("PodResourceClaim {name}: {why}"));
-        warnings
-            .extend(message.map(|message| Intent::warning(&POD, &pod.meta, "FailedResourceClaimCreation", message)));
+        warnings.extend(message.map(|message| {
+            Intent::warning(&POD, &pod.meta, "FailedResourceClaimCreation", message)
+        }));
     }
     let mut plan = Plan::report_once(now, warnings);
     plan.intents.extend(creations);
@@ -100,7 +113,11 @@ fn create(view: &View, pod: &Pod, name: &str, template: &str) -> Option<Intent> 
     let shortened = format!("{:.36}", pod.meta.name);
     metadata.set_generate_name(format!("{}-{name:.20}-", shortened.trim_end_matches('.')));
     metadata.annotations_mut().insert(POD_CLAIM_NAME, name);
-    Some(Intent::create(&pod.meta.namespace, "", typed!(ResourceClaim { metadata, spec: template.spec().spec() })))
+    Some(Intent::create(
+        &pod.meta.namespace,
+        "",
+        typed!(ResourceClaim { metadata, spec: template.spec().spec() }),
+    ))
 }
 
 fn reserve(claim: Object<'_, ResourceClaim>, pod: &Pod) -> Option<Intent> {

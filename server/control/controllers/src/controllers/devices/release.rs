@@ -20,21 +20,32 @@ const EXTENDED: &str = "resource.kubernetes.io/extended-resource-claim";
 struct Deallocated;
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
-    change.both_pods().flat_map(Pod::resource_claims).chain(change.key_if(&RESOURCE_CLAIM)).collect()
+    change
+        .both_pods()
+        .flat_map(Pod::resource_claims)
+        .chain(change.key_if(&RESOURCE_CLAIM))
+        .collect()
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some(claim) = view.find::<ResourceClaim>(key) else { return Plan::default() };
-    let pod = |name: &str, uid: &str| view.pods.get(&Key::new(&key.namespace, name)).filter(|pod| pod.meta.uid == uid);
+    let pod = |name: &str, uid: &str| {
+        view.pods.get(&Key::new(&key.namespace, name)).filter(|pod| pod.meta.uid == uid)
+    };
     let stays = |consumer: &&ResourceClaimConsumerReference| {
         let is_pod = consumer.resource() == "pods" && consumer.api_group().is_empty();
         !is_pod || pod(consumer.name(), consumer.uid()).is_some_and(|pod| !is_done(pod))
     };
     let reserved = claim.status().reserved_for();
     let remaining: Vec<_> = reserved.iter().filter(stays).collect();
-    let (is_allocated, is_ours) = (claim.status().allocation().is_present(), claim.meta.has_finalizer(FINALIZER));
+    let (is_allocated, is_ours) =
+        (claim.status().allocation().is_present(), claim.meta.has_finalizer(FINALIZER));
     let mut plan = Plan::default();
-    if is_allocated && is_ours && remaining.is_empty() && (claim.meta.deleting || !reserved.is_empty()) {
+    if is_allocated
+        && is_ours
+        && remaining.is_empty()
+        && (claim.meta.deleting || !reserved.is_empty())
+    {
         plan.push(claim.patch_status(typed!(ResourceClaimStatus {
             reserved_for: null,
             allocation: null,
@@ -43,11 +54,16 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         plan.remember(Deallocated);
     } else if remaining.len() < reserved.len() {
         plan.push(claim.patch_status(typed!(ResourceClaimStatus { reserved_for: remaining })));
-    } else if is_ours && !is_allocated && (claim.meta.deleting || now.recall::<Deallocated>().is_some()) {
+    } else if is_ours
+        && !is_allocated
+        && (claim.meta.deleting || now.recall::<Deallocated>().is_some())
+    {
         plan.push(Intent::remove_finalizer(claim.kind, claim.meta, FINALIZER));
     } else if reserved.is_empty() && !claim.meta.deleting && is_generated(claim) {
         let owner = claim.meta.controller().and_then(|owner| pod(&owner.name, &owner.uid));
-        plan.intents.extend(owner.filter(|pod| is_done(pod)).map(|_| Intent::delete(claim.kind, claim.meta)));
+        plan.intents.extend(
+            owner.filter(|pod| is_done(pod)).map(|_| Intent::delete(claim.kind, claim.meta)),
+        );
     }
     plan
 }

@@ -18,9 +18,13 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     let claims: Vec<&Key> = if change.is(&RESOURCE_CLAIM) {
         vec![&change.key]
     } else if change.differs(DeviceTaintRule::spec) {
-        change.both_of::<DeviceTaintRule>().flat_map(|rule| taints::candidate_claims(view, rule)).collect()
+        change
+            .both_of::<DeviceTaintRule>()
+            .flat_map(|rule| taints::candidate_claims(view, rule))
+            .collect()
     } else if change.is(&RESOURCE_SLICE) {
-        let driver = change.both_of::<ResourceSlice>().last().map(|slice| slice.spec().driver().to_owned());
+        let driver =
+            change.both_of::<ResourceSlice>().last().map(|slice| slice.spec().driver().to_owned());
         let tainted = driver.filter(|driver| view.count(&Index::TaintedSlices(driver.clone())) > 0);
         tainted.into_iter().flat_map(|driver| view.keys(Index::ClaimsOfDriver(driver))).collect()
     } else {
@@ -31,22 +35,33 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(pod) = view.pods.get(key).filter(|pod| taints::is_evictable(pod)) else { return Plan::default() };
+    let Some(pod) = view.pods.get(key).filter(|pod| taints::is_evictable(pod)) else {
+        return Plan::default();
+    };
     let claims = pod.resource_claims().filter_map(|claim| view.body(&claim));
-    let due_us = claims.flat_map(taints::allocated).filter_map(|device| eviction_time(view, device)).min();
+    let due_us =
+        claims.flat_map(taints::allocated).filter_map(|device| eviction_time(view, device)).min();
     if due_us.is_none_or(|due_us| due_us > now.wall_us) {
         return Plan { again_at_us: due_us, ..Plan::default() };
     }
     let message = "Device Taint manager: deleting due to NoExecute taint";
     Plan::of([
-        pod_disruption::evict(view, pod, pod_disruption::target("DeletionByDeviceTaintManager", message), now),
+        pod_disruption::evict(
+            view,
+            pod,
+            pod_disruption::target("DeletionByDeviceTaintManager", message),
+            now,
+        ),
         Intent::normal(&POD, &pod.meta, "DeviceTaintManagerEviction", "Marking for deletion"),
     ])
 }
 
 /// When the users of a device must leave. Unlike for nodes, tolerations count from the taint's `timeAdded`.
 fn eviction_time(view: &View, device: &DeviceRequestAllocationResult) -> Option<i64> {
-    let evicting = taints::of(view, device).filter(|taint| taint.effect() == Some(DeviceTaintEffect::NoExecute));
+    let evicting = taints::of(view, device)
+        .filter(|taint| taint.effect() == Some(DeviceTaintEffect::NoExecute));
     let added_us = |taint: &DeviceTaint| taint.time_added().us().unwrap_or(0);
-    evicting.filter_map(|taint| Some(added_us(taint).saturating_add(taints::limit_us(device, taint)?))).min()
+    evicting
+        .filter_map(|taint| Some(added_us(taint).saturating_add(taints::limit_us(device, taint)?)))
+        .min()
 }

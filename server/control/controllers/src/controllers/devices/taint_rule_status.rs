@@ -6,8 +6,8 @@ use api_kinds::resource::claim::RESOURCE_CLAIM;
 use api_kinds::resource::device_taint_rule::DEVICE_TAINT_RULE;
 use api_types::meta::Condition;
 use api_types::resource::{
-    DeviceRequestAllocationResult, DeviceTaintEffect, DeviceTaintRule, DeviceTaintRuleStatus, ResourceClaim,
-    ResourceSlice,
+    DeviceRequestAllocationResult, DeviceTaintEffect, DeviceTaintRule, DeviceTaintRuleStatus,
+    ResourceClaim, ResourceSlice,
 };
 use api_types::{ConditionStatus, typed};
 
@@ -21,7 +21,9 @@ const TYPE: &str = "EvictionInProgress";
 const PENDING: &str = "PodsPendingEviction";
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
-    if change.is(&RESOURCE_CLAIM) || change.both_pods().any(|pod| pod.resource_claims().next().is_some()) {
+    if change.is(&RESOURCE_CLAIM)
+        || change.both_pods().any(|pod| pod.resource_claims().next().is_some())
+    {
         return view.all::<DeviceTaintRule>("").map(|(key, _)| key.clone()).collect();
     }
     change.key_if(&DEVICE_TAINT_RULE)
@@ -35,7 +37,11 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         (Some(DeviceTaintEffect::NoExecute), last) => match affected_pods(view, &rule) {
             pods if !pods.is_empty() => (
                 PENDING,
-                format!("{} to be evicted in {}.", counted(pods.len(), "pod needs", "pods need"), namespaces(&pods)),
+                format!(
+                    "{} to be evicted in {}.",
+                    counted(pods.len(), "pod needs", "pods need"),
+                    namespaces(&pods)
+                ),
             ),
             _ if matches!(last, Some(PENDING | "Completed")) => ("Completed", String::new()),
             _ => ("NotStarted", String::new()),
@@ -47,10 +53,13 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     if last.is_some_and(|last| last.reason() == reason && last.message() == message) {
         return Plan::default();
     }
-    let (status, observed_generation) = (ConditionStatus::from(reason == PENDING), rule.meta.generation);
+    let (status, observed_generation) =
+        (ConditionStatus::from(reason == PENDING), rule.meta.generation);
     let mut conditions = rule.status().conditions().clone();
-    conditions
-        .set_condition(typed!(Condition { type: TYPE, status, reason, message, observed_generation }), now.wall_us);
+    conditions.set_condition(
+        typed!(Condition { type: TYPE, status, reason, message, observed_generation }),
+        now.wall_us,
+    );
     Plan::of([rule.patch_status(typed!(DeviceTaintRuleStatus { conditions }))])
 }
 
@@ -67,15 +76,15 @@ fn selected<'a>(
 }
 
 fn affected_pods(view: &View, rule: &DeviceTaintRule) -> BTreeSet<Key> {
-    let intolerant = selected(view, rule).filter(|(_, device)| taints::limit_us(device, rule.spec().taint()).is_some());
+    let intolerant = selected(view, rule)
+        .filter(|(_, device)| taints::limit_us(device, rule.spec().taint()).is_some());
     intolerant.flat_map(|(claim, _)| taints::users(view, claim)).collect()
 }
 
 fn dry_run(view: &View, rule: &DeviceTaintRule) -> String {
-    let published = view
-        .all::<ResourceSlice>("")
-        .map(|(_, slice)| slice.spec())
-        .flat_map(|spec| spec.devices().iter().map(|device| [spec.driver(), spec.pool().name(), device.name()]));
+    let published = view.all::<ResourceSlice>("").map(|(_, slice)| slice.spec()).flat_map(|spec| {
+        spec.devices().iter().map(|device| [spec.driver(), spec.pool().name(), device.name()])
+    });
     let published = published.filter(|device| taints::selects(rule, *device)).count();
     let pods = affected_pods(view, rule);
     format!(
@@ -89,7 +98,11 @@ fn dry_run(view: &View, rule: &DeviceTaintRule) -> String {
 }
 
 fn namespaces(pods: &BTreeSet<Key>) -> String {
-    counted(pods.iter().map(|pod| &pod.namespace).collect::<BTreeSet<_>>().len(), "namespace", "different namespaces")
+    counted(
+        pods.iter().map(|pod| &pod.namespace).collect::<BTreeSet<_>>().len(),
+        "namespace",
+        "different namespaces",
+    )
 }
 
 fn counted(count: usize, one: &str, several: &str) -> String {

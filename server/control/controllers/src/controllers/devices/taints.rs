@@ -1,7 +1,9 @@
 //! The taints of allocated devices: from their driver's ResourceSlices, and from DeviceTaintRules.
 
 use api_types::View as _;
-use api_types::resource::{DeviceRequestAllocationResult, DeviceTaint, DeviceTaintRule, ResourceClaim, ResourceSlice};
+use api_types::resource::{
+    DeviceRequestAllocationResult, DeviceTaint, DeviceTaintRule, ResourceClaim, ResourceSlice,
+};
 
 use crate::objects::{Pod, tolerated_us};
 use crate::{Index, Key, View};
@@ -20,7 +22,8 @@ pub(super) fn id(device: &DeviceRequestAllocationResult) -> [&str; 3] {
 pub(super) fn selects(rule: &DeviceTaintRule, device: [&str; 3]) -> bool {
     let selector = rule.spec().device_selector();
     let wanted = [selector.driver(), selector.pool(), selector.device()];
-    selector.is_present() && wanted.into_iter().zip(device).all(|(wanted, own)| wanted.is_empty() || wanted == own)
+    selector.is_present()
+        && wanted.into_iter().zip(device).all(|(wanted, own)| wanted.is_empty() || wanted == own)
 }
 
 /// The claims whose devices a rule may select: those of its driver, if it names one.
@@ -49,7 +52,10 @@ pub(super) fn of<'a>(
 
 /// How long the claim of an allocated device tolerates a taint with the effect NoExecute; `None` for ever.
 pub(super) fn limit_us(device: &DeviceRequestAllocationResult, taint: &DeviceTaint) -> Option<i64> {
-    tolerated_us(device.tolerations().iter().map(|toleration| (toleration, toleration.toleration_seconds())), taint)
+    tolerated_us(
+        device.tolerations().iter().map(|toleration| (toleration, toleration.toleration_seconds())),
+        taint,
+    )
 }
 
 /// Whether a pod is on a node, and not on its way out.
@@ -59,5 +65,7 @@ pub(super) fn is_evictable(pod: &Pod) -> bool {
 
 /// The pods that use a claim.
 pub(super) fn users<'a>(view: &'a View, claim: &Key) -> impl Iterator<Item = Key> + use<'a> {
-    view.pods_by(Index::PodsOfResourceClaim(claim.clone())).filter(|pod| is_evictable(pod)).map(|pod| pod.meta.key())
+    view.pods_by(Index::PodsOfResourceClaim(claim.clone()))
+        .filter(|pod| is_evictable(pod))
+        .map(|pod| pod.meta.key())
 }

@@ -19,7 +19,8 @@ pub(super) struct Family<'a> {
 impl<'a> Family<'a> {
     /// The backend of the pod with a name.
     pub(super) fn find(&self, pod: &str) -> Option<&Backend<'a>> {
-        self.backends.get(self.backends.binary_search_by(|one| one.pod.meta.name.as_str().cmp(pod)).ok()?)
+        self.backends
+            .get(self.backends.binary_search_by(|one| one.pod.meta.name.as_str().cmp(pod)).ok()?)
     }
 }
 
@@ -58,13 +59,22 @@ impl Backend<'_> {
         }
         entry.set(
             target_ref,
-            typed!(ObjectReference { kind: "Pod", namespace: meta.namespace, name: meta.name, uid: meta.uid }),
+            typed!(ObjectReference {
+                kind: "Pod",
+                namespace: meta.namespace,
+                name: meta.name,
+                uid: meta.uid
+            }),
         );
     }
 }
 
 /// The backends for each of the Service's families, the primary one first. `pods` are sorted by name.
-pub(super) fn by_family<'a>(view: &'a View, service: Object<'a, Service>, pods: &[&'a Pod]) -> Vec<Family<'a>> {
+pub(super) fn by_family<'a>(
+    view: &'a View,
+    service: Object<'a, Service>,
+    pods: &[&'a Pod],
+) -> Vec<Family<'a>> {
     let publishes_all = service.spec().publish_not_ready_addresses() == Some(true);
     let backend = |pod: &'a Pod, address_type: AddressType| {
         let mut addresses = [&*pod.ip, &*pod.second_ip].into_iter();
@@ -72,7 +82,9 @@ pub(super) fn by_family<'a>(view: &'a View, service: Object<'a, Service>, pods: 
         let is_reachable = !host.is_some_and(Node::is_unreachable);
         Some(Backend {
             pod,
-            address: addresses.find(|ip| !ip.is_empty() && ip.contains(':') == (address_type == AddressType::IPv6))?,
+            address: addresses.find(|ip| {
+                !ip.is_empty() && ip.contains(':') == (address_type == AddressType::IPv6)
+            })?,
             is_ready: publishes_all || (is_reachable && pod.ready()),
             is_serving: is_reachable && pod.ready_since_us.is_some(),
             hostname: pod
@@ -86,8 +98,9 @@ pub(super) fn by_family<'a>(view: &'a View, service: Object<'a, Service>, pods: 
         })
     };
     let stated = service.spec().ip_families();
-    let types =
-        stated.iter().map(|family| if family == Some(IPFamily::IPv6) { AddressType::IPv6 } else { AddressType::IPv4 });
+    let types = stated.iter().map(|family| {
+        if family == Some(IPFamily::IPv6) { AddressType::IPv6 } else { AddressType::IPv4 }
+    });
     let family = |address_type| Family {
         address_type,
         backends: pods.iter().filter_map(|pod| backend(pod, address_type)).collect(),
@@ -103,10 +116,14 @@ pub(super) fn by_ports<'a, 'b>(
     let ports = service.spec().ports();
     let mut groups: BTreeMap<Vec<Option<i64>>, Vec<_>> = BTreeMap::new();
     for backend in backends {
-        groups.entry(ports.iter().map(|port| target(port, backend.pod)).collect()).or_default().push(backend);
+        groups
+            .entry(ports.iter().map(|port| target(port, backend.pod)).collect())
+            .or_default()
+            .push(backend);
     }
     let describe = |(port, number): (&ServicePort, Option<i64>)| {
-        let mut found = typed!(EndpointPort { name: port.name(), port: number?, protocol: port.protocol() });
+        let mut found =
+            typed!(EndpointPort { name: port.name(), port: number?, protocol: port.protocol() });
         if let Some(protocol) = port.text(ServicePort::APP_PROTOCOL) {
             found.set_app_protocol(protocol);
         }
@@ -120,10 +137,16 @@ pub(super) fn by_ports<'a, 'b>(
 
 fn target(port: &ServicePort, pod: &Pod) -> Option<i64> {
     let Some(name) = port.target_port().as_str() else {
-        return [port.target_port().as_int(), port.port()].into_iter().flatten().find(|number| *number != 0);
+        return [port.target_port().as_int(), port.port()]
+            .into_iter()
+            .flatten()
+            .find(|number| *number != 0);
     };
     let protocol = port.protocol().unwrap_or(Protocol::Tcp).as_str();
-    pod.ports.iter().find(|own| *own.name == *name && *own.protocol == *protocol).map(|own| own.number)
+    pod.ports
+        .iter()
+        .find(|own| *own.name == *name && *own.protocol == *protocol)
+        .map(|own| own.number)
 }
 
 /// The labels that slices and Endpoints take from their Service.

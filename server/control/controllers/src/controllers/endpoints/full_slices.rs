@@ -29,9 +29,16 @@ struct FullSlice {
 
 impl FullSlices {
     /// The remembered slices that are still correct. Their backends are removed from `families`.
-    pub(super) fn take_unchanged(view: &View, service: &Meta, families: &mut [Family<'_>], now: &Now) -> Self {
+    pub(super) fn take_unchanged(
+        view: &View,
+        service: &Meta,
+        families: &mut [Family<'_>],
+        now: &Now,
+    ) -> Self {
         let mut unchanged = Self { service_revision: service.revision, by_name: BTreeMap::new() };
-        let Some(last) = now.recall::<Self>().filter(|last| last.service_revision == service.revision) else {
+        let Some(last) =
+            now.recall::<Self>().filter(|last| last.service_revision == service.revision)
+        else {
             return unchanged;
         };
 
@@ -55,9 +62,17 @@ impl FullSlices {
     }
 
     /// Records that a stored slice describes exactly these backends.
-    pub(super) fn insert(&mut self, slice: &Meta, address_type: AddressType, backends: &[&Backend<'_>]) {
+    pub(super) fn insert(
+        &mut self,
+        slice: &Meta,
+        address_type: AddressType,
+        backends: &[&Backend<'_>],
+    ) {
         let fingerprints = backends.iter().copied().map(fingerprint).collect();
-        self.by_name.insert(slice.name.clone(), FullSlice { revision: slice.revision, address_type, fingerprints });
+        self.by_name.insert(
+            slice.name.clone(),
+            FullSlice { revision: slice.revision, address_type, fingerprints },
+        );
     }
 
     pub(super) fn contains(&self, slice: &Meta) -> bool {
@@ -75,7 +90,18 @@ impl FullSlices {
 
 /// A hash of all that an endpoint and its ports are made from, but for the Service.
 fn fingerprint(backend: &Backend<'_>) -> u64 {
-    let Backend { pod, address, is_ready, is_serving, hostname, zone, for_zone, for_node } = backend;
-    let inputs = (&pod.meta.name, pod.meta.revision, address, is_ready, is_serving, hostname, zone, for_zone, for_node);
+    let Backend { pod, address, is_ready, is_serving, hostname, zone, for_zone, for_node } =
+        backend;
+    let inputs = (
+        &pod.meta.name,
+        pod.meta.revision,
+        address,
+        is_ready,
+        is_serving,
+        hostname,
+        zone,
+        for_zone,
+        for_node,
+    );
     BuildHasherDefault::<DefaultHasher>::default().hash_one(inputs)
 }

@@ -17,12 +17,20 @@ use crate::{Intent, View};
 const OVERLOAD_MAX: f64 = 1.2;
 
 /// Sets the hints of a family's backends. In the mode Auto, returns the event that says whether there are any.
-pub(super) fn assign<'a>(view: &'a View, service: Object<'_, Service>, family: &mut Family<'a>) -> Option<Intent> {
-    let mut ready: Vec<&mut Backend<'a>> = family.backends.iter_mut().filter(|backend| backend.is_ready).collect();
+pub(super) fn assign<'a>(
+    view: &'a View,
+    service: Object<'_, Service>,
+    family: &mut Family<'a>,
+) -> Option<Intent> {
+    let mut ready: Vec<&mut Backend<'a>> =
+        family.backends.iter_mut().filter(|backend| backend.is_ready).collect();
     if is_topology_aware(&service) {
         let message = |what: &str| format!("{what}, addressType: {}", family.address_type);
         return Some(match balance(view, &mut ready) {
-            Ok(()) => service.normal("TopologyAwareHintsEnabled", message("Topology Aware Hints has been enabled")),
+            Ok(()) => service.normal(
+                "TopologyAwareHintsEnabled",
+                message("Topology Aware Hints has been enabled"),
+            ),
             Err(why) => service.warning("TopologyAwareHintsDisabled", message(why)),
         });
     }
@@ -30,8 +38,8 @@ pub(super) fn assign<'a>(view: &'a View, service: Object<'_, Service>, family: &
     if matches!(distribution, "PreferClose" | "PreferSameZone" | "PreferSameNode") {
         for backend in ready {
             backend.for_zone = backend.zone;
-            backend.for_node =
-                Some(&*backend.pod.node).filter(|node| distribution == "PreferSameNode" && !node.is_empty());
+            backend.for_node = Some(&*backend.pod.node)
+                .filter(|node| distribution == "PreferSameNode" && !node.is_empty());
         }
     }
     None
@@ -41,7 +49,8 @@ pub(super) fn assign<'a>(view: &'a View, service: Object<'_, Service>, family: &
 pub(super) fn weight(node: &Node) -> Option<(Option<&str>, i64)> {
     let roles = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
     let labels = node.metadata().labels();
-    let counts = node.readiness() == Some(ConditionStatus::True) && !roles.iter().any(|role| labels.contains_key(role));
+    let counts = node.readiness() == Some(ConditionStatus::True)
+        && !roles.iter().any(|role| labels.contains_key(role));
     let millicores = node.status().allocatable().at("cpu").quantity().unwrap_or_default().milli();
     counts.then_some((labels.get(node::ZONE), millicores))
 }
@@ -51,7 +60,8 @@ fn shares(view: &View, endpoints: usize) -> Result<BTreeMap<&str, f64>, &'static
     let mut shares: BTreeMap<&str, f64> = BTreeMap::new();
     for (zone, millicores) in view.all("").filter_map(|(_, node)| weight(node)) {
         let unknown = "Insufficient Node information: allocatable CPU or zone not specified on one or more nodes";
-        *shares.entry(zone.filter(|_| millicores > 0).ok_or(unknown)?).or_default() += millicores as f64;
+        *shares.entry(zone.filter(|_| millicores > 0).ok_or(unknown)?).or_default() +=
+            millicores as f64;
     }
     let total: f64 = shares.values().sum();
     shares.values_mut().for_each(|share| *share = *share * endpoints as f64 / total);
@@ -60,7 +70,9 @@ fn shares(view: &View, endpoints: usize) -> Result<BTreeMap<&str, f64>, &'static
     } else if shares.len() > endpoints {
         Err("Insufficient number of endpoints")
     } else if shares.values().map(|share| minimum(*share)).sum::<usize>() > endpoints {
-        Err("Unable to allocate minimum required endpoints to each zone without exceeding overload threshold")
+        Err(
+            "Unable to allocate minimum required endpoints to each zone without exceeding overload threshold",
+        )
     } else {
         Ok(shares)
     }
@@ -74,7 +86,8 @@ fn minimum(share: f64) -> usize {
 /// Hints each endpoint for its own zone, then lends from the zones with the largest surplus to those below their minimum.
 fn balance<'a>(view: &'a View, backends: &mut [&mut Backend<'a>]) -> Result<(), &'static str> {
     let shares = shares(view, backends.len())?;
-    let mut members: BTreeMap<&str, Vec<usize>> = shares.keys().map(|zone| (*zone, Vec::new())).collect();
+    let mut members: BTreeMap<&str, Vec<usize>> =
+        shares.keys().map(|zone| (*zone, Vec::new())).collect();
     for (index, backend) in backends.iter().enumerate() {
         members
             .entry(backend.zone.ok_or("One or more endpoints do not have a zone specified")?)
@@ -84,7 +97,8 @@ fn balance<'a>(view: &'a View, backends: &mut [&mut Backend<'a>]) -> Result<(), 
     let needed = |zone: &str| shares.get(zone).map_or(0, |share| minimum(*share));
     for zone in shares.keys() {
         for _ in members[zone].len()..needed(zone) {
-            let lender = members.iter_mut().max_by_key(|(zone, own)| own.len().saturating_sub(needed(zone)));
+            let lender =
+                members.iter_mut().max_by_key(|(zone, own)| own.len().saturating_sub(needed(zone)));
             let lent = lender.and_then(|(_, own)| own.pop());
             members.entry(zone).or_default().extend(lent);
         }

@@ -32,8 +32,10 @@ const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";
 /// On Endpoints that are a lock and no addresses.
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 /// Annotations of Endpoints that say nothing of their slices.
-const OWN_ANNOTATIONS: [&str; 2] =
-    ["endpoints.kubernetes.io/last-change-trigger-time", "kubectl.kubernetes.io/last-applied-configuration"];
+const OWN_ANNOTATIONS: [&str; 2] = [
+    "endpoints.kubernetes.io/last-change-trigger-time",
+    "kubectl.kubernetes.io/last-applied-configuration",
+];
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
     if change.is(&SERVICE) || change.is(&ENDPOINTS) {
@@ -43,8 +45,9 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
         return Vec::new();
     }
     let mirrored = change.both().filter(|meta| meta.labels.get(MANAGED_BY) == Some(MIRRORING));
-    let mut keys: Vec<Key> =
-        mirrored.filter_map(|meta| Some(Key::new(&meta.namespace, meta.labels.get(SERVICE_NAME)?))).collect();
+    let mut keys: Vec<Key> = mirrored
+        .filter_map(|meta| Some(Key::new(&meta.namespace, meta.labels.get(SERVICE_NAME)?)))
+        .collect();
     keys.dedup();
     keys
 }
@@ -53,14 +56,21 @@ fn reconcile(view: &View, key: &Key, _now: &Now) -> Plan {
     let mut plan = Plan::default();
     // Slices of Endpoints that are gone are the garbage collector's.
     let Some(meta) = view.meta(&ENDPOINTS, key) else { return plan };
-    let slices = view.parse_dependents(&meta.uid, |meta| meta.labels.get(MANAGED_BY) == Some(MIRRORING));
+    let slices =
+        view.parse_dependents(&meta.uid, |meta| meta.labels.get(MANAGED_BY) == Some(MIRRORING));
     let mut existing: Vec<_> = slices.iter().map(Parsed::object).collect();
-    let lacks_selector = view.body::<Service>(key).is_some_and(|service| service.spec().selector().is_empty());
-    let Some(endpoints) = view.parse::<Endpoints>(key, |_| lacks_selector || !existing.is_empty()) else {
+    let lacks_selector =
+        view.body::<Service>(key).is_some_and(|service| service.spec().selector().is_empty());
+    let Some(endpoints) = view.parse::<Endpoints>(key, |_| lacks_selector || !existing.is_empty())
+    else {
         return Plan::of(delete_orphans(view, meta, MIRRORING));
     };
     let endpoints = endpoints.object();
-    let mirror = if lacks_selector && is_mirrored(&endpoints) { Mirror::of(&endpoints) } else { Mirror::default() };
+    let mirror = if lacks_selector && is_mirrored(&endpoints) {
+        Mirror::of(&endpoints)
+    } else {
+        Mirror::default()
+    };
     let mut wanted = Vec::new();
     for slice in mirror.slices.into_values() {
         let has_ports = |held: &EndpointSlice| {
@@ -77,7 +87,8 @@ fn reconcile(view: &View, key: &Key, _now: &Now) -> Plan {
         }
         let mut slice = wanted.into_object(endpoints);
         // One that would go serves as well as a new one. The family of a slice never changes.
-        let Some(held) = held.or_else(|| take(&mut existing, |held| held.address_type() == slice.address_type()))
+        let Some(held) = held
+            .or_else(|| take(&mut existing, |held| held.address_type() == slice.address_type()))
         else {
             bytes += bytes_of(slice.json());
             plan.push(Intent::create(&key.namespace, "", slice));
@@ -151,17 +162,23 @@ impl Mirror {
             let ports = ports(subset);
             let ports_text = Arc::<str>::from(ports.json().to_string());
             let ready = subset.addresses().iter().map(|address| (address, true));
-            let all = ready.chain(subset.not_ready_addresses().iter().map(|address| (address, false)));
+            let all =
+                ready.chain(subset.not_ready_addresses().iter().map(|address| (address, false)));
             for (index, (address, ready)) in all.enumerate() {
                 if index >= ADDRESSES_MAX {
                     mirror.skipped += 1;
                     continue;
                 }
-                let Ok(ip) = address.ip().parse::<IpAddr>().map(|ip| ip.to_canonical()) else { continue };
+                let Ok(ip) = address.ip().parse::<IpAddr>().map(|ip| ip.to_canonical()) else {
+                    continue;
+                };
                 let address_type = if ip.is_ipv4() { AddressType::IPv4 } else { AddressType::IPv6 };
                 let slice = mirror.slices.entry((address_type.as_str(), ports_text.clone()));
-                let slice =
-                    slice.or_insert_with(|| Slice { address_type, ports: ports.clone(), endpoints: BTreeMap::new() });
+                let slice = slice.or_insert_with(|| Slice {
+                    address_type,
+                    ports: ports.clone(),
+                    endpoints: BTreeMap::new(),
+                });
                 slice.endpoints.insert(address.json().to_string(), endpoint(address, ip, ready));
             }
         }
@@ -171,7 +188,11 @@ impl Mirror {
 
 fn ports(subset: &EndpointSubset) -> ListOf<EndpointPort> {
     let all = subset.ports().iter().map(|port| {
-        let mut mirrored = typed!(EndpointPort { name: port.name(), port: port.port(), protocol: port.protocol() });
+        let mut mirrored = typed!(EndpointPort {
+            name: port.name(),
+            port: port.port(),
+            protocol: port.protocol()
+        });
         if let Some(protocol) = port.text(core::EndpointPort::APP_PROTOCOL) {
             mirrored.set_app_protocol(protocol);
         }

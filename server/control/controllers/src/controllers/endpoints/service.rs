@@ -13,9 +13,12 @@ use crate::objects::service::SERVICE_NAME;
 use crate::objects::{NodeExt, Pod, node};
 use crate::{Change, Controller, Index, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("endpointslice-controller", wakes, reconcile).of(&SERVICE);
-static SLICES_ALONE: Controller = Controller::new("endpointslice-controller", wakes, reconcile_slices).of(&SERVICE);
-static ENDPOINTS_ALONE: Controller = Controller::new("endpoint-controller", wakes, reconcile_endpoints).of(&SERVICE);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("endpointslice-controller", wakes, reconcile).of(&SERVICE);
+static SLICES_ALONE: Controller =
+    Controller::new("endpointslice-controller", wakes, reconcile_slices).of(&SERVICE);
+static ENDPOINTS_ALONE: Controller =
+    Controller::new("endpoint-controller", wakes, reconcile_endpoints).of(&SERVICE);
 
 /// The controller that writes EndpointSlices, Endpoints or both. Kubernetes has one for each, and either can be turned off.
 pub(crate) fn writer_of(slices: bool, endpoints: bool) -> Option<&'static Controller> {
@@ -36,11 +39,15 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         return vec![change.key.clone()];
     }
     if change.is(&ENDPOINT_SLICE) {
-        return change.both().filter_map(|m| Some(Key::new(&m.namespace, m.labels.get(SERVICE_NAME)?))).collect();
+        return change
+            .both()
+            .filter_map(|m| Some(Key::new(&m.namespace, m.labels.get(SERVICE_NAME)?)))
+            .collect();
     }
     let has_address = |pod: &&Pod| !pod.ip.is_empty();
     let addressed = change.both_pods().filter(has_address);
-    let mut keys: Vec<Key> = addressed.flat_map(|pod| view.selecting(&SERVICE, &pod.meta)).collect();
+    let mut keys: Vec<Key> =
+        addressed.flat_map(|pod| view.selecting(&SERVICE, &pod.meta)).collect();
     // An endpoint does not state its pod's revision.
     if !keys.is_empty() && change.leaves_pod_equal() {
         return Vec::new();
@@ -48,7 +55,9 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.differs(hints::weight) {
         keys.extend(view.keys(Index::TopologyAwareServices).cloned());
     }
-    if change.differs(|node: &Node| (node.metadata().labels().get(node::ZONE), node.is_unreachable())) {
+    if change
+        .differs(|node: &Node| (node.metadata().labels().get(node::ZONE), node.is_unreachable()))
+    {
         keys.extend(
             view.pods
                 .on_node(&change.key.name)
@@ -82,7 +91,11 @@ fn reconcile_endpoints(view: &View, key: &Key, now: &Now) -> Plan {
 
 fn plan_output(view: &View, key: &Key, now: &Now, output: Output) -> Plan {
     let Some(service) = view.find::<Service>(key) else {
-        return if output == Output::Slices { Plan::default() } else { subsets::delete_stale(view, key, now) };
+        return if output == Output::Slices {
+            Plan::default()
+        } else {
+            subsets::delete_stale(view, key, now)
+        };
     };
     let selector = match view.selector(&SERVICE, key) {
         Some(selector) if service.spec().type_() != Some(ServiceType::ExternalName) => selector,
@@ -91,20 +104,27 @@ fn plan_output(view: &View, key: &Key, now: &Now, output: Output) -> Plan {
     let mut pods = view.pods.matching(&key.namespace, &selector);
     pods.retain(|pod| !pod.ip.is_empty() && !pod.finished());
     if has_too_many_ports(&service, &pods) {
-        let message = format!("The slices of the Service would have more than {SLICE_PORTS_MAX} ports in all");
+        let message = format!(
+            "The slices of the Service would have more than {SLICE_PORTS_MAX} ports in all"
+        );
         return Plan::report_once(now, [service.warning("FailedToUpdateEndpointSlices", message)]);
     }
     let mut families = backends::by_family(view, service, &pods);
     let primary = families.first().filter(|_| output != Output::Slices);
-    let endpoints = primary.and_then(|primary| subsets::reconcile(view, service, &primary.backends));
+    let endpoints =
+        primary.and_then(|primary| subsets::reconcile(view, service, &primary.backends));
     if output == Output::Endpoints {
         return Plan::of(endpoints);
     }
-    let mut plan =
-        Plan::report_once(now, families.iter_mut().filter_map(|family| hints::assign(view, service, family)));
+    let mut plan = Plan::report_once(
+        now,
+        families.iter_mut().filter_map(|family| hints::assign(view, service, family)),
+    );
     if let Some(refusal) = &now.refusal {
-        let message =
-            format!("Error updating Endpoint Slices for Service {}/{}: {}", key.namespace, key.name, refusal.message);
+        let message = format!(
+            "Error updating Endpoint Slices for Service {}/{}: {}",
+            key.namespace, key.name, refusal.message
+        );
         plan.push(service.warning("FailedToUpdateEndpointSlices", message));
     }
     let mut full = FullSlices::take_unchanged(view, service.meta, &mut families, now);

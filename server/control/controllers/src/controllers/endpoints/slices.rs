@@ -45,19 +45,25 @@ pub(super) fn reconcile(
     let mut spare: Vec<Object<'_, EndpointSlice>> = stored.iter().map(Parsed::object).collect();
     for family in families {
         let groups = backends::by_ports(service, &family.backends).into_iter();
-        let mut slices: Vec<_> =
-            groups.flat_map(|(ports, group)| pack(family.address_type, &ports, &group, &mut spare)).collect();
+        let mut slices: Vec<_> = groups
+            .flat_map(|(ports, group)| pack(family.address_type, &ports, &group, &mut spare))
+            .collect();
         if slices.is_empty() && !full.has_family(family.address_type) {
             // A placeholder tells a Service without pods from one that was not reconciled yet.
             slices.push(Slice::default());
         }
         for mut slice in slices {
             // One update is cheaper than a deletion and a creation. The family of a slice is immutable.
-            let reusable = spare.iter().position(|stored| stored.address_type() == Some(family.address_type));
+            let reusable =
+                spare.iter().position(|stored| stored.address_type() == Some(family.address_type));
             slice.stored = slice.stored.or_else(|| reusable.map(|at| spare.remove(at)));
             match (slice.stored, write(service, family.address_type, slice)) {
                 (Some(stored), None) if stored.endpoints().len() >= PER_SLICE => {
-                    let held = stored.body.endpoints().iter().filter_map(|held| family.find(held.target_ref().name()));
+                    let held = stored
+                        .body
+                        .endpoints()
+                        .iter()
+                        .filter_map(|held| family.find(held.target_ref().name()));
                     full.insert(stored.meta, family.address_type, &held.collect::<Vec<_>>());
                 }
                 (_, intent) => plan.intents.extend(intent),
@@ -91,16 +97,24 @@ fn pack<'a>(
     group: &[&Backend<'_>],
     spare: &mut Vec<Object<'a, EndpointSlice>>,
 ) -> Vec<Slice<'a>> {
-    let mut unplaced: BTreeMap<&str, Endpoint> = group.iter().map(|one| (&*one.pod.meta.name, endpoint(one))).collect();
+    let mut unplaced: BTreeMap<&str, Endpoint> =
+        group.iter().map(|one| (&*one.pod.meta.name, endpoint(one))).collect();
     let mut slices = Vec::new();
     spare.retain(|stored| {
-        if stored.address_type() != Some(address_type) || !same_ports(stored.ports().as_slice(), ports) {
+        if stored.address_type() != Some(address_type)
+            || !same_ports(stored.ports().as_slice(), ports)
+        {
             return true;
         }
         let held = stored.endpoints().iter();
-        let endpoints: Vec<Endpoint> = held.filter_map(|held| unplaced.remove(held.target_ref().name())).collect();
+        let endpoints: Vec<Endpoint> =
+            held.filter_map(|held| unplaced.remove(held.target_ref().name())).collect();
         let is_spare = endpoints.is_empty();
-        slices.extend((!is_spare).then(|| Slice { stored: Some(*stored), ports: ports.to_vec(), endpoints }));
+        slices.extend((!is_spare).then(|| Slice {
+            stored: Some(*stored),
+            ports: ports.to_vec(),
+            endpoints,
+        }));
         is_spare
     });
     // Slices that are written anyway are filled first.
@@ -112,7 +126,11 @@ fn pack<'a>(
         slice.endpoints.extend(new.by_ref().take(PER_SLICE.saturating_sub(slice.endpoints.len())));
     }
     while new.len() > 0 {
-        slices.push(Slice { stored: None, ports: ports.to_vec(), endpoints: new.by_ref().take(PER_SLICE).collect() });
+        slices.push(Slice {
+            stored: None,
+            ports: ports.to_vec(),
+            endpoints: new.by_ref().take(PER_SLICE).collect(),
+        });
     }
     slices
 }

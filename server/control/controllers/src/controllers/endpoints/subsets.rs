@@ -33,7 +33,9 @@ pub(super) fn remember_manual(view: &View, key: &Key) -> Plan {
 
 /// Deletes the Endpoints of a Service that is gone.
 pub(super) fn delete_stale(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(meta) = view.meta(&ENDPOINTS, key).filter(|meta| !meta.deleting) else { return Plan::default() };
+    let Some(meta) = view.meta(&ENDPOINTS, key).filter(|meta| !meta.deleting) else {
+        return Plan::default();
+    };
     let had_service = meta.labels.get(MANAGED_BY) == Some(MANAGER)
         || now.recall().is_some_and(|ManualEndpoints(uid)| *uid == meta.uid);
     if !had_service {
@@ -43,13 +45,20 @@ pub(super) fn delete_stale(view: &View, key: &Key, now: &Now) -> Plan {
 }
 
 /// The write that the Endpoints of a Service need.
-pub(super) fn reconcile(view: &View, service: Object<'_, Service>, backends: &[Backend<'_>]) -> Option<Intent> {
-    let mut listed: Vec<_> = backends.iter().filter(|backend| backend.is_ready || !backend.pod.meta.deleting).collect();
+pub(super) fn reconcile(
+    view: &View,
+    service: Object<'_, Service>,
+    backends: &[Backend<'_>],
+) -> Option<Intent> {
+    let mut listed: Vec<_> =
+        backends.iter().filter(|backend| backend.is_ready || !backend.pod.meta.deleting).collect();
     listed.sort_by_key(|backend| (!backend.is_ready, backend.address));
     let over_capacity = (listed.len() > ADDRESSES_MAX).then_some("truncated");
     listed.truncate(ADDRESSES_MAX);
     let has_ports = !service.spec().ports().is_empty();
-    let groups = backends::by_ports(service, listed).into_iter().filter(|(ports, _)| !has_ports || !ports.is_empty());
+    let groups = backends::by_ports(service, listed)
+        .into_iter()
+        .filter(|(ports, _)| !has_ports || !ports.is_empty());
     let subsets: Vec<_> = groups.map(|(ports, group)| subset(ports, &group)).collect();
     let mut labels = backends::labels(service);
     labels.insert(MANAGED_BY, MANAGER);
@@ -61,11 +70,14 @@ pub(super) fn reconcile(view: &View, service: Object<'_, Service>, backends: &[B
     let stored = stored.object();
     let relabelled = difference(stored.metadata().labels(), &labels);
     let is_annotated = stored.annotation(OVER_CAPACITY) == over_capacity;
-    if relabelled.is_none() && is_annotated && same_by(stored.subsets().as_slice(), &subsets, port_numbers, same_subset)
+    if relabelled.is_none()
+        && is_annotated
+        && same_by(stored.subsets().as_slice(), &subsets, port_numbers, same_subset)
     {
         return None;
     }
-    let mut patch = typed!(Endpoints { metadata: { labels: relabelled.unwrap_or(labels) }, subsets });
+    let mut patch =
+        typed!(Endpoints { metadata: { labels: relabelled.unwrap_or(labels) }, subsets });
     if !is_annotated {
         patch.metadata_mut().annotations_mut().insert(OVER_CAPACITY, over_capacity);
     }
@@ -80,7 +92,12 @@ fn port_numbers(subset: &EndpointSubset) -> BTreeMap<&str, Option<i64>> {
 fn same_subset(one: &EndpointSubset, other: &EndpointSubset) -> bool {
     let same_addresses = |list: Field<EndpointSubset, ListOf<EndpointAddress>>| {
         let (one, other) = (one.get(list), other.get(list));
-        same_by(one.as_slice(), other.as_slice(), |address| (address.ip(), address.target_ref().name()), PartialEq::eq)
+        same_by(
+            one.as_slice(),
+            other.as_slice(),
+            |address| (address.ip(), address.target_ref().name()),
+            PartialEq::eq,
+        )
     };
     same_by(one.ports().as_slice(), other.ports().as_slice(), EndpointPort::name, PartialEq::eq)
         && same_addresses(EndpointSubset::ADDRESSES)
@@ -98,10 +115,19 @@ fn subset(ports: Vec<discovery::EndpointPort>, group: &[&Backend<'_>]) -> Endpoi
         subset.ports_mut().push(port);
     }
     for backend in group {
-        let list = if backend.is_ready { subset.addresses_mut() } else { subset.not_ready_addresses_mut() };
+        let list = if backend.is_ready {
+            subset.addresses_mut()
+        } else {
+            subset.not_ready_addresses_mut()
+        };
         let address = list.push_default();
         address.set_ip(backend.address);
-        backend.describe(address, EndpointAddress::HOSTNAME, EndpointAddress::NODE_NAME, EndpointAddress::TARGET_REF);
+        backend.describe(
+            address,
+            EndpointAddress::HOSTNAME,
+            EndpointAddress::NODE_NAME,
+            EndpointAddress::TARGET_REF,
+        );
     }
     subset
 }

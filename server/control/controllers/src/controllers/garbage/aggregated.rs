@@ -11,14 +11,17 @@ use api_kinds::core::service::SERVICE;
 use api_types::apiregistration::{APIService, APIServiceSpec};
 use raft_state::Revision;
 
-use super::collector::{Action, collect, holding_group, release_stored, without_finalizer, without_owner};
+use super::collector::{
+    Action, collect, holding_group, release_stored, without_finalizer, without_owner,
+};
 use crate::aggregated_cache::{CachedGroup, CachedObjects, OwnerAddress, OwnerState};
 use crate::controllers::aggregated::{Listing, apis};
 use crate::objects::{Meta, Owner};
 use crate::view::OwnerLookup;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("aggregated-garbage-collector", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("aggregated-garbage-collector", wakes, reconcile);
 
 /// Between two passes: as often as the availability of these APIs is checked.
 const PERIOD_US: i64 = 10_000_000;
@@ -50,9 +53,12 @@ struct Progress {
 }
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
-    let mut groups: Vec<&str> = change.both_of::<APIService>().map(|api| api.spec().group()).collect();
+    let mut groups: Vec<&str> =
+        change.both_of::<APIService>().map(|api| api.spec().group()).collect();
     let may_add_or_remove_api = change.is(&SERVICE) && change.old.is_some() != change.new.is_some();
-    if may_add_or_remove_api || change.new.as_ref().is_some_and(|meta| meta.deleting && meta.awaits_collector()) {
+    if may_add_or_remove_api
+        || change.new.as_ref().is_some_and(|meta| meta.deleting && meta.awaits_collector())
+    {
         groups.extend(apis(view).map(APIServiceSpec::group));
         groups.extend(view.aggregated.groups.keys().map(String::as_str));
     }
@@ -77,7 +83,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut pause_us = 0;
     match progress.step.clone() {
         Step::Pause { since_us, has_progressed } => {
-            let is_awaited = cached.is_responsive && cached.revision < view.aggregated.last_deletion;
+            let is_awaited =
+                cached.is_responsive && cached.revision < view.aggregated.last_deletion;
             let period_us = if has_progressed || is_awaited { BUSY_PERIOD_US } else { PERIOD_US };
             pause_us = (since_us + period_us - now.steady_us).max(0);
             if pause_us == 0 {
@@ -86,13 +93,16 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         }
         Step::List { since_us, revision } => {
             if let Some(listing) = Listing::fetch(&versions, "", now, &mut plan) {
-                plan.cached_group = Some(Box::new(refreshed(cached, &listing, revision, now.steady_us - since_us)));
+                plan.cached_group =
+                    Some(Box::new(refreshed(cached, &listing, revision, now.steady_us - since_us)));
                 progress.step = Step::LookUpOwners(Arc::new(listing));
             }
         }
         Step::LookUpOwners(listing) => {
-            let is_gone = |owner: &OwnerAddress| cached.owners.get(owner) == Some(&OwnerState::Gone);
-            let (gone, mut lookups): (Vec<_>, Vec<_>) = doubtful_owners(view, &key.name).into_iter().partition(is_gone);
+            let is_gone =
+                |owner: &OwnerAddress| cached.owners.get(owner) == Some(&OwnerState::Gone);
+            let (gone, mut lookups): (Vec<_>, Vec<_>) =
+                doubtful_owners(view, &key.name).into_iter().partition(is_gone);
             let owners = gone.into_iter().map(|owner| (owner, OwnerState::Gone)).collect();
             plan.cached_group = Some(Box::new(CachedGroup { owners, ..cached.clone() }));
 
@@ -126,8 +136,17 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 }
 
 /// The cache after a list. A resource that could not be listed keeps its objects.
-fn refreshed(cached: &CachedGroup, listing: &Listing, revision: Revision, duration_us: i64) -> CachedGroup {
-    let mut resources = if listing.failures.is_empty() { BTreeMap::new() } else { cached.objects.resources.clone() };
+fn refreshed(
+    cached: &CachedGroup,
+    listing: &Listing,
+    revision: Revision,
+    duration_us: i64,
+) -> CachedGroup {
+    let mut resources = if listing.failures.is_empty() {
+        BTreeMap::new()
+    } else {
+        cached.objects.resources.clone()
+    };
     for (name, objects) in &listing.resources {
         resources.insert(name.clone(), objects.iter().map(|object| object.meta.clone()).collect());
     }
@@ -141,18 +160,32 @@ fn refreshed(cached: &CachedGroup, listing: &Listing, revision: Revision, durati
 }
 
 fn is_listed_alive(view: &View, owner: &Owner) -> bool {
-    let listed = view.aggregated.groups.get(owner.group()).and_then(|group| group.objects.by_uid.get(&owner.uid));
+    let listed = view
+        .aggregated
+        .groups
+        .get(owner.group())
+        .and_then(|group| group.objects.by_uid.get(&owner.uid));
     listed.is_some_and(|meta| !meta.waits_for_dependents())
 }
 
 /// The owners in a group whose dependents would be deleted if the lists were right.
 fn doubtful_owners(view: &View, group: &str) -> BTreeSet<OwnerAddress> {
-    let stored = view.dependents_of_unknown_kinds().into_iter().filter_map(|(id, key)| view.meta(id.kind(), key));
-    let listed = view.aggregated.groups.values().flat_map(|cached| cached.objects.resources.values().flatten());
+    let stored = view
+        .dependents_of_unknown_kinds()
+        .into_iter()
+        .filter_map(|(id, key)| view.meta(id.kind(), key));
+    let listed = view
+        .aggregated
+        .groups
+        .values()
+        .flat_map(|cached| cached.objects.resources.values().flatten());
     let mut doubtful = BTreeSet::new();
     for dependent in stored.chain(listed) {
         for owner in &*dependent.owners {
-            if owner.group() == group && view.kind_of(owner).is_none() && !is_listed_alive(view, owner) {
+            if owner.group() == group
+                && view.kind_of(owner).is_none()
+                && !is_listed_alive(view, owner)
+            {
                 doubtful.insert(OwnerAddress::of(dependent, owner));
             }
         }
@@ -175,7 +208,9 @@ fn answered_state(owner: &OwnerAddress, answer: &Value) -> OwnerState {
 fn collect_listed(view: &View, listing: &Listing, plan: &mut Plan) {
     for object in listing.objects() {
         let meta = &*object.meta;
-        let action = if let Some(owner) = meta.owners.iter().find(|owner| is_orphaning(view, meta, owner)) {
+        let action = if let Some(owner) =
+            meta.owners.iter().find(|owner| is_orphaning(view, meta, owner))
+        {
             Some(Action::Patch(without_owner(meta, &owner.uid)))
         } else if meta.deleting {
             let is_done = release_stored(view, meta, plan) && holding_group(view, meta).is_none();
@@ -216,7 +251,8 @@ fn owner_states(view: &View, dependent: &Meta) -> Vec<OwnerState> {
             return OwnerState::Alive;
         }
         let group = view.aggregated.groups.get(owner.group());
-        let answered = group.and_then(|group| group.owners.get(&OwnerAddress::of(dependent, owner)));
+        let answered =
+            group.and_then(|group| group.owners.get(&OwnerAddress::of(dependent, owner)));
         answered.copied().unwrap_or_else(|| OwnerState::stored(view, dependent, owner))
     };
     dependent.owners.iter().map(state_of).collect()

@@ -14,7 +14,8 @@ use crate::objects::{FOREGROUND, Meta, ORPHAN, Owner};
 use crate::view::{ObjectRef, OwnerLookup};
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("generic-garbage-collector", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("generic-garbage-collector", wakes, reconcile);
 
 /// How often an object is looked at whose owner is of an unknown kind: its definition may be created later.
 const UNKNOWN_OWNER_RETRY_US: i64 = 30_000_000;
@@ -45,13 +46,17 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     // Its dependents lose an owner when it is gone, and go before it when it is deleted in the foreground.
     let is_lost = match (old, new) {
         (_, None) => true,
-        (old, Some(new)) => new.waits_for_dependents() && !old.is_some_and(Meta::waits_for_dependents),
+        (old, Some(new)) => {
+            new.waits_for_dependents() && !old.is_some_and(Meta::waits_for_dependents)
+        }
     };
     if let Some(meta) = new.or(old).filter(|_| is_lost) {
         keys.extend(view.dependents(&meta.uid).map(|(id, key)| encode(id.kind(), key)));
     }
     // An owner may have waited for this one alone.
-    for owner in old.into_iter().flat_map(|old| &*old.owners).filter(|owner| owner.blocks == Some(true)) {
+    for owner in
+        old.into_iter().flat_map(|old| &*old.owners).filter(|owner| owner.blocks == Some(true))
+    {
         if !new.is_some_and(|new| new.blocks(&owner.uid))
             && let OwnerLookup::Alive((id, key), meta) = view.owner(&change.key.namespace, owner)
             && meta.waits_for_dependents()
@@ -72,7 +77,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         }
         return plan;
     }
-    let states: Vec<_> = meta.owners.iter().map(|owner| OwnerState::stored(view, meta, owner)).collect();
+    let states: Vec<_> =
+        meta.owners.iter().map(|owner| OwnerState::stored(view, meta, owner)).collect();
     if states.contains(&OwnerState::Unknown) {
         plan.again_at(now.wall_us + UNKNOWN_OWNER_RETRY_US);
     }
@@ -161,12 +167,15 @@ pub(super) fn collect(view: &View, meta: &Meta, states: &[OwnerState]) -> Option
         if states.iter().all(|state| *state == OwnerState::Alive) {
             return None;
         }
-        let living = meta.owners.iter().zip(states).filter(|(_, state)| **state == OwnerState::Alive);
+        let living =
+            meta.owners.iter().zip(states).filter(|(_, state)| **state == OwnerState::Alive);
         let left: Vec<_> = living.map(|(owner, _)| owner.reference()).collect();
         return Some(Action::Patch(typed!(ObjectMeta { uid: meta.uid, owner_references: left })));
     }
-    let has_dependents =
-        || view.dependents(&meta.uid).next().is_some() || view.aggregated.dependents(meta).next().is_some();
+    let has_dependents = || {
+        view.dependents(&meta.uid).next().is_some()
+            || view.aggregated.dependents(meta).next().is_some()
+    };
     Some(Action::Delete(if states.contains(&OwnerState::Waiting) && has_dependents() {
         "Foreground"
     } else if meta.has_finalizer(ORPHAN) {
@@ -184,12 +193,17 @@ pub(super) fn collect(view: &View, meta: &Meta, states: &[OwnerState]) -> Option
 pub(super) fn release_stored(view: &View, owner: &Meta, plan: &mut Plan) -> bool {
     let mut dependents = view.dependents(&owner.uid);
     if !owner.has_finalizer(ORPHAN) {
-        return owner.has_finalizer(FOREGROUND) && !dependents.any(|dependent| holds(view, dependent, &owner.uid));
+        return owner.has_finalizer(FOREGROUND)
+            && !dependents.any(|dependent| holds(view, dependent, &owner.uid));
     }
     let planned = plan.intents.len();
     for (id, key) in dependents {
         let Some(dependent) = view.meta(id.kind(), key) else { continue };
-        plan.push(Intent::merge_metadata(id.kind(), dependent, without_owner(dependent, &owner.uid)));
+        plan.push(Intent::merge_metadata(
+            id.kind(),
+            dependent,
+            without_owner(dependent, &owner.uid),
+        ));
     }
     plan.intents.len() == planned
 }
@@ -197,7 +211,9 @@ pub(super) fn release_stored(view: &View, owner: &Meta, plan: &mut Plan) -> bool
 /// An aggregated API group with a cached dependent that a deleted owner waits for.
 pub(super) fn holding_group<'a>(view: &'a View, owner: &'a Meta) -> Option<&'a CachedGroup> {
     let mut dependents = view.aggregated.dependents(owner);
-    dependents.find(|(_, meta)| owner.is_orphaning() || meta.blocks(&owner.uid)).map(|(group, _)| group)
+    dependents
+        .find(|(_, meta)| owner.is_orphaning() || meta.blocks(&owner.uid))
+        .map(|(group, _)| group)
 }
 
 /// The patch that removes the garbage collector's finalizer.
@@ -226,7 +242,8 @@ fn waits_for(view: &View, meta: &Meta, uid: &str) -> bool {
         if !meta.waits_for_dependents() || !seen.insert(&meta.uid) {
             continue;
         }
-        let dependents = view.dependents(&meta.uid).filter_map(|(id, key)| view.meta(id.kind(), key));
+        let dependents =
+            view.dependents(&meta.uid).filter_map(|(id, key)| view.meta(id.kind(), key));
         for dependent in dependents.filter(|dependent| dependent.blocks(&meta.uid)) {
             if dependent.uid == uid {
                 return true;

@@ -18,7 +18,10 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
     // Events are as many as pods, and each is read twice in its life: the view does not cache them.
     let Some(entry) = view.entry(&EVENT, key) else { return plan };
-    let Some(meta) = Meta::read_bytes(&entry.value_without_managed_fields(), entry.mod_revision) else { return plan };
+    let Some(meta) = Meta::read_bytes(&entry.value_without_managed_fields(), entry.mod_revision)
+    else {
+        return plan;
+    };
     let is_updated = entry.mod_revision != entry.create_revision;
     // The server stamps a creation only. An update counts from when this master saw it first.
     plan.observation = is_updated.then(|| now.observe(meta.revision.to_string()));

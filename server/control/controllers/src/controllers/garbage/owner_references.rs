@@ -5,15 +5,18 @@ use crate::objects::Owner;
 use crate::view::OwnerLookup;
 use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("garbage-collector-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("garbage-collector-controller", wakes, reconcile);
 
 /// Only references that are new: of those that were there before the owner has been deleted, which is no mistake, and every
 /// look at one asks all namespaces.
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     let Some(meta) = &change.new else { return Vec::new() };
-    let was_there =
-        |owner: &Owner| change.old.as_ref().is_some_and(|old| old.owners.iter().any(|o| o.uid == owner.uid));
-    let is_found = |owner: &Owner| matches!(view.owner(&change.key.namespace, owner), OwnerLookup::Alive(..));
+    let was_there = |owner: &Owner| {
+        change.old.as_ref().is_some_and(|old| old.owners.iter().any(|o| o.uid == owner.uid))
+    };
+    let is_found =
+        |owner: &Owner| matches!(view.owner(&change.key.namespace, owner), OwnerLookup::Alive(..));
     let is_dubious = meta.owners.iter().any(|owner| !was_there(owner) && !is_found(owner));
     if is_dubious { vec![encode(change.kind, &change.key)] } else { Vec::new() }
 }
@@ -23,7 +26,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some((kind, key)) = decode(view, key) else { return plan };
     let Some(meta) = view.meta(kind, &key) else { return plan };
     let is_elsewhere = |owner: &&Owner| {
-        !matches!(view.owner(&key.namespace, owner), OwnerLookup::Alive(..)) && view.owner_anywhere(owner).is_some()
+        !matches!(view.owner(&key.namespace, owner), OwnerLookup::Alive(..))
+            && view.owner_anywhere(owner).is_some()
     };
     let Some(owner) = meta.owners.iter().find(is_elsewhere) else { return plan };
     let observation = now.observe(owner.uid.clone());

@@ -68,15 +68,27 @@ pub(super) fn conditions(
         format!("{plural}.{group} has {} resource instances", left.objects)
     });
     let remote = aggregated.resources.iter().filter(|(_, objects)| !objects.is_empty());
-    let resources =
-        resources.chain(remote.map(|(name, objects)| format!("{name} has {} resource instances", objects.len())));
+    let resources = resources.chain(
+        remote.map(|(name, objects)| format!("{name} has {} resource instances", objects.len())),
+    );
     let unlisted = &aggregated.failures;
-    let undiscovered = format!("Discovery failed for some groups, {} failing: {}", unlisted.len(), unlisted.join(", "));
-    let holding = finalizers.iter().map(|(finalizer, count)| format!("{finalizer} in {count} resource instances"));
+    let undiscovered = format!(
+        "Discovery failed for some groups, {} failing: {}",
+        unlisted.len(),
+        unlisted.join(", ")
+    );
+    let holding = finalizers
+        .iter()
+        .map(|(finalizer, count)| format!("{finalizer} in {count} resource instances"));
     let (failures, resources, holding) = (sorted(failures), sorted(resources), sorted(holding));
-    let failed = format!("Failed to delete all resource types, {} remaining: {}", failures.len(), failures.join(", "));
+    let failed = format!(
+        "Failed to delete all resource types, {} remaining: {}",
+        failures.len(),
+        failures.join(", ")
+    );
     let remaining = format!("Some resources are remaining: {}", resources.join(", "));
-    let held = format!("Some content in the namespace has finalizers remaining: {}", holding.join(", "));
+    let held =
+        format!("Some content in the namespace has finalizers remaining: {}", holding.join(", "));
     let mut all = namespace.status().conditions().clone();
     for (kind, trouble, (reason, message)) in [
         (
@@ -107,7 +119,10 @@ pub(super) fn conditions(
     ] {
         let status = ConditionStatus::from(trouble.is_some());
         let (reason, message) = trouble.unwrap_or((reason, message));
-        all.set_condition(typed!(NamespaceCondition { type: kind, status, reason, message }), now_us);
+        all.set_condition(
+            typed!(NamespaceCondition { type: kind, status, reason, message }),
+            now_us,
+        );
     }
     all
 }
@@ -126,8 +141,7 @@ mod tests {
 
     #[test]
     fn remaining_object_is_read_by_the_api_field_names() {
-        let object =
-            typed!(Namespace { metadata: { finalizers: ["a/b"], deletion_timestamp: "2026-01-01T00:00:00Z" } });
+        let object = typed!(Namespace { metadata: { finalizers: ["a/b"], deletion_timestamp: "2026-01-01T00:00:00Z" } });
         let Left { metadata } = Left::deserialize(object.json()).unwrap();
         assert_eq!(metadata.finalizers, ["a/b"]);
         assert_eq!(metadata.deletion_timestamp.as_deref(), Some("2026-01-01T00:00:00Z"));

@@ -13,7 +13,8 @@ use crate::controllers::aggregated::{Listing, apis};
 use crate::objects::Meta;
 use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("namespace-controller", wakes, reconcile).of(&NAMESPACE);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("namespace-controller", wakes, reconcile).of(&NAMESPACE);
 
 /// Deletes planned at a time.
 const DELETES_MAX: usize = 500;
@@ -32,23 +33,38 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&NAMESPACE) {
         return vec![change.key.clone()];
     }
-    if view.is_terminating(&change.key.namespace) { vec![Key::new("", &change.key.namespace)] } else { Vec::new() }
+    if view.is_terminating(&change.key.namespace) {
+        vec![Key::new("", &change.key.namespace)]
+    } else {
+        Vec::new()
+    }
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
-    let Some(namespace) = view.body::<Namespace>(key).filter(|_| view.is_terminating(&key.name)) else { return plan };
+    let Some(namespace) = view.body::<Namespace>(key).filter(|_| view.is_terminating(&key.name))
+    else {
+        return plan;
+    };
     // Pods go first: until they have ended they may need the rest, policies and secrets above all.
     let has_pods = view.pods.in_namespace(&key.name).next().is_some();
-    let aggregated = if has_pods { Some(Arc::default()) } else { delete_aggregated(view, namespace, now, &mut plan) };
-    let Some(aggregated) = aggregated else { return Plan { observation: now.last.clone(), ..plan } };
+    let aggregated = if has_pods {
+        Some(Arc::default())
+    } else {
+        delete_aggregated(view, namespace, now, &mut plan)
+    };
+    let Some(aggregated) = aggregated else {
+        return Plan { observation: now.last.clone(), ..plan };
+    };
     if !has_pods && is_done(&aggregated) && view.is_empty_namespace(&key.name) {
         finish(view, key, namespace, now, &mut plan);
         return plan;
     }
     let stage = if has_pods { "pods are deleted" } else { "everything is deleted" };
     let waiting = now.last.as_ref().filter(|last| last.what == stage);
-    if let Some((last, look_at)) = waiting.and_then(|last| Some((last, now.until(last, LOOK_EVERY_US)?))) {
+    if let Some((last, look_at)) =
+        waiting.and_then(|last| Some((last, now.until(last, LOOK_EVERY_US)?)))
+    {
         // Nothing new can come but Events, which tell how the end comes about.
         let events = (!has_pods).then(|| view.entries(&EVENT, &key.name));
         for (event, _) in events.into_iter().flatten().take(DELETES_MAX) {
@@ -73,7 +89,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
             break;
         }
     }
-    let mut observation = now.observe(if plan.intents.is_empty() { stage } else { "deleting" }.to_owned());
+    let mut observation =
+        now.observe(if plan.intents.is_empty() { stage } else { "deleting" }.to_owned());
     if now.until(&observation, LOOK_EVERY_US).is_none() {
         report(view, key, namespace, &aggregated, now, &mut plan);
         observation.since_us = now.steady_us;
@@ -96,7 +113,12 @@ fn is_done(listing: &Listing) -> bool {
 }
 
 /// Deletes a namespace's objects in aggregated APIs. Returns what was left at the last look; `None` while they are being listed.
-fn delete_aggregated(view: &View, namespace: &Namespace, now: &Now, plan: &mut Plan) -> Option<Arc<Listing>> {
+fn delete_aggregated(
+    view: &View,
+    namespace: &Namespace,
+    now: &Now,
+    plan: &mut Plan,
+) -> Option<Arc<Listing>> {
     let metadata = namespace.metadata();
     if let Some(last) = now.recall::<LastListing>()
         && last.namespace_uid == metadata.uid()
@@ -107,7 +129,8 @@ fn delete_aggregated(view: &View, namespace: &Namespace, now: &Now, plan: &mut P
     }
     let apis: Vec<_> = apis(view).collect();
     let listing = Arc::new(Listing::fetch(&apis, metadata.name(), now, plan)?);
-    let live = listing.objects().filter(|object| !object.meta.deleting || object.meta.awaits_collector());
+    let live =
+        listing.objects().filter(|object| !object.meta.deleting || object.meta.awaits_collector());
     plan.intents.extend(live.take(DELETES_MAX).map(|object| object.delete("Background")));
     plan.remember(LastListing {
         namespace_uid: metadata.uid().to_owned(),
@@ -118,24 +141,39 @@ fn delete_aggregated(view: &View, namespace: &Namespace, now: &Now, plan: &mut P
 }
 
 fn delete(target: Target, uid: Option<String>) -> Intent {
-    Intent::Delete { target, deletion: Deletion { uid, propagation: Some("Background"), ..Deletion::default() } }
+    Intent::Delete {
+        target,
+        deletion: Deletion { uid, propagation: Some("Background"), ..Deletion::default() },
+    }
 }
 
 /// Nothing is left: the namespace goes, unless others still hold it.
 fn finish(view: &View, key: &Key, namespace: &Namespace, now: &Now, plan: &mut Plan) {
     let finalizers = namespace.spec().finalizers();
-    let others: Vec<String> = finalizers.iter().filter(|name| *name != FINALIZER).map(str::to_owned).collect();
-    let is_held = !others.is_empty() || view.meta(&NAMESPACE, key).is_some_and(|meta| !meta.finalizers.is_empty());
+    let others: Vec<String> =
+        finalizers.iter().filter(|name| *name != FINALIZER).map(str::to_owned).collect();
+    let is_held = !others.is_empty()
+        || view.meta(&NAMESPACE, key).is_some_and(|meta| !meta.finalizers.is_empty());
     if is_held {
         report(view, key, namespace, &Listing::default(), now, plan);
     }
     if others.len() < finalizers.len() {
-        plan.push(Intent::Finalize { target: Target::of(&NAMESPACE, "", &key.name), finalizers: others });
+        plan.push(Intent::Finalize {
+            target: Target::of(&NAMESPACE, "", &key.name),
+            finalizers: others,
+        });
     }
 }
 
 /// Says in the namespace's status what it waits for, if that is new.
-fn report(view: &View, key: &Key, namespace: &Namespace, aggregated: &Listing, now: &Now, plan: &mut Plan) {
+fn report(
+    view: &View,
+    key: &Key,
+    namespace: &Namespace,
+    aggregated: &Listing,
+    now: &Now,
+    plan: &mut Plan,
+) {
     let all = conditions(view, &key.name, namespace, aggregated, now.wall_us);
     if *namespace.status().conditions() != all {
         plan.push(Intent::PatchStatus {

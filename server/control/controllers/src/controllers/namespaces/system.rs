@@ -12,13 +12,21 @@ pub(crate) static CONTROLLER: Controller =
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
     let lost = change.is(&NAMESPACE) && change.new.is_none();
-    if lost && OF_EVERY_CLUSTER.contains(&&*change.key.name) { vec![change.key.clone()] } else { Vec::new() }
+    if lost && OF_EVERY_CLUSTER.contains(&&*change.key.name) {
+        vec![change.key.clone()]
+    } else {
+        Vec::new()
+    }
 }
 
 fn reconcile(view: &View, key: &Key, _now: &Now) -> Plan {
     let mut plan = Plan::default();
     if view.look_up(id_of(&NAMESPACE), key).is_none() {
-        plan.push(Intent::create("", &key.name, typed!(Namespace { metadata: { name: key.name } })));
+        plan.push(Intent::create(
+            "",
+            &key.name,
+            typed!(Namespace { metadata: { name: key.name } }),
+        ));
     }
     plan
 }

@@ -11,7 +11,8 @@ use super::node_ipam::runs_containers;
 use super::service_cidr::ranges_of;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("cluster-dns-controller", wakes, reconcile).of(&SERVICE);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("cluster-dns-controller", wakes, reconcile).of(&SERVICE);
 
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "kube-dns";
@@ -20,17 +21,21 @@ const OFFSET: u128 = 10;
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
     let of_node = change.differs(runs_containers) && change.both_of().any(runs_containers);
-    let matters = of_node || change.is(&SERVICE_CIDR) || (change.is(&SERVICE) && change.key.name == NAME);
+    let matters =
+        of_node || change.is(&SERVICE_CIDR) || (change.is(&SERVICE) && change.key.name == NAME);
     Vec::from_iter(matters.then(|| Key::new(NAMESPACE, NAME)))
 }
 
 fn reconcile(view: &View, key: &Key, _: &Now) -> Plan {
-    let is_missing = view.body::<Service>(key).is_none() && view.all::<Node>("").any(|(_, node)| runs_containers(node));
+    let is_missing = view.body::<Service>(key).is_none()
+        && view.all::<Node>("").any(|(_, node)| runs_containers(node));
     let Some(ranges) = view.find_named::<ServiceCIDR>("kubernetes").filter(|_| is_missing) else {
         return Plan::default();
     };
     let usual = ranges_of(&ranges).first().map(|range| nth(*range, OFFSET).to_string());
-    let address = usual.filter(|usual| view.all::<Service>("").all(|(_, other)| other.spec().cluster_ip() != usual));
+    let address = usual.filter(|usual| {
+        view.all::<Service>("").all(|(_, other)| other.spec().cluster_ip() != usual)
+    });
     let service = typed!(Service {
         metadata: {
             namespace: NAMESPACE,

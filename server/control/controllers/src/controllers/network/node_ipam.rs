@@ -37,19 +37,29 @@ fn lacks_subnets(node: &Node) -> bool {
 }
 
 fn reconcile(view: &View, _: &Key, now: &Now) -> Plan {
-    let Some(settings) = view.find_named::<ServiceCIDR>("kubernetes") else { return Plan::default() };
+    let Some(settings) = view.find_named::<ServiceCIDR>("kubernetes") else {
+        return Plan::default();
+    };
     let ranges = match settings.annotation(POD_RANGES_ANNOTATION) {
         Some(ranges) => ranges.split(',').filter_map(|range| range.parse().ok()).collect(),
         None => vec![DEFAULT_POD_RANGE],
     };
     let of_nodes = view.all::<Node>("").flat_map(|(_, node)| parse_all(node.spec().pod_cidrs()));
-    let mut taken: BTreeSet<IpNet> = of_nodes.chain(view.all("").flat_map(|(_, range)| ranges_of(range))).collect();
+    let mut taken: BTreeSet<IpNet> =
+        of_nodes.chain(view.all("").flat_map(|(_, range)| ranges_of(range))).collect();
     let (mut patches, mut warnings) = (Vec::new(), Vec::new());
-    for node in view.all("").filter(|(_, node)| lacks_subnets(node)).filter_map(|(key, _)| view.find::<Node>(key)) {
-        let subnets: Option<Vec<_>> = ranges.iter().map(|range| free_subnet(*range, &node.meta.name, &taken)).collect();
+    for node in view
+        .all("")
+        .filter(|(_, node)| lacks_subnets(node))
+        .filter_map(|(key, _)| view.find::<Node>(key))
+    {
+        let subnets: Option<Vec<_>> =
+            ranges.iter().map(|range| free_subnet(*range, &node.meta.name, &taken)).collect();
         let Some(subnets) = subnets.filter(|subnets| !subnets.is_empty()) else {
-            warnings
-                .push(node.warning("CIDRNotAvailable", format!("no subnet of {ranges:?} is free: see --cluster-cidr")));
+            warnings.push(node.warning(
+                "CIDRNotAvailable",
+                format!("no subnet of {ranges:?} is free: see --cluster-cidr"),
+            ));
             continue;
         };
         let texts: Vec<_> = subnets.iter().map(IpNet::to_string).collect();
@@ -65,7 +75,12 @@ fn reconcile(view: &View, _: &Key, now: &Now) -> Plan {
 fn free_subnet(range: IpNet, node: &str, taken: &BTreeSet<IpNet>) -> Option<IpNet> {
     let (prefix_len, first) = (node_prefix_len(range), u128::from(xxh3_64(node.as_bytes())));
     let count = 1 << prefix_len.checked_sub(range.prefix_len())?;
-    let subnet = |index: u128| IpNet::new(nth(range, index << (range.max_prefix_len() - prefix_len)), prefix_len).ok();
-    let mut candidates = (0..CANDIDATES_MAX.min(count)).filter_map(|step| subnet((first + step) % count));
-    candidates.find(|subnet| !taken.contains(subnet) && !taken.iter().any(|other| overlap(*other, *subnet)))
+    let subnet = |index: u128| {
+        IpNet::new(nth(range, index << (range.max_prefix_len() - prefix_len)), prefix_len).ok()
+    };
+    let mut candidates =
+        (0..CANDIDATES_MAX.min(count)).filter_map(|step| subnet((first + step) % count));
+    candidates.find(|subnet| {
+        !taken.contains(subnet) && !taken.iter().any(|other| overlap(*other, *subnet))
+    })
 }

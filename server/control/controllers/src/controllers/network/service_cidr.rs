@@ -16,8 +16,7 @@ pub(crate) static CONTROLLER: Controller =
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 /// A deleted range is looked at after this, and then so often: a master that lags may still allocate from it.
 const GRACE_US: i64 = 5_000_000;
-const IN_USE: &str =
-    "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR";
+const IN_USE: &str = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR";
 
 pub(super) fn ranges_of(object: &ServiceCIDR) -> Vec<IpNet> {
     parse_all(object.spec().cidrs())
@@ -31,7 +30,13 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some(range) = view.find::<ServiceCIDR>(key) else { return Plan::default() };
     match (range.meta.deleting, range.meta.has_finalizer(FINALIZER)) {
         (false, false) => Plan::of([Intent::add_finalizer(&SERVICE_CIDR, range.meta, FINALIZER)]),
-        (false, true) => Plan::of(set_ready(range, ConditionStatus::True, "", "Kubernetes Service CIDR is ready", now)),
+        (false, true) => Plan::of(set_ready(
+            range,
+            ConditionStatus::True,
+            "",
+            "Kubernetes Service CIDR is ready",
+            now,
+        )),
         (true, true) => release(view, range, now),
         (true, false) => Plan::default(),
     }
@@ -42,13 +47,21 @@ fn release(view: &View, range: Object<'_, ServiceCIDR>, now: &Now) -> Plan {
     let grace_ends = now.until(&deleted, GRACE_US);
     let intent = match is_needed(view, range) {
         true => set_ready(range, ConditionStatus::False, "Terminating", IN_USE, now),
-        false => grace_ends.is_none().then(|| Intent::remove_finalizer(&SERVICE_CIDR, range.meta, FINALIZER)),
+        false => grace_ends
+            .is_none()
+            .then(|| Intent::remove_finalizer(&SERVICE_CIDR, range.meta, FINALIZER)),
     };
-    Plan { again_at_us: grace_ends.or(Some(now.wall_us + GRACE_US)), observation: Some(deleted), ..Plan::of(intent) }
+    Plan {
+        again_at_us: grace_ends.or(Some(now.wall_us + GRACE_US)),
+        observation: Some(deleted),
+        ..Plan::of(intent)
+    }
 }
 
 fn is_needed(view: &View, range: Object<'_, ServiceCIDR>) -> bool {
-    let staying = view.all::<ServiceCIDR>("").filter(|(_, other)| !other.metadata().deletion_timestamp().is_present());
+    let staying = view
+        .all::<ServiceCIDR>("")
+        .filter(|(_, other)| !other.metadata().deletion_timestamp().is_present());
     let others: Vec<_> = staying.flat_map(|(_, other)| ranges_of(other)).collect();
     let own = ranges_of(&range);
     let holds = |ranges: &[IpNet], address| ranges.iter().any(|range| has_host(*range, address));
@@ -68,6 +81,7 @@ fn set_ready(
     }
     let mut conditions = range.status().conditions().clone();
     conditions.remove_condition("Ready");
-    conditions.set_condition(typed!(Condition { type: "Ready", status, reason, message }), now.wall_us);
+    conditions
+        .set_condition(typed!(Condition { type: "Ready", status, reason, message }), now.wall_us);
     Some(range.patch_status(typed!(ServiceCIDRStatus { conditions })))
 }

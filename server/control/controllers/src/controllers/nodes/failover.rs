@@ -44,17 +44,23 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
             Some((failover, fencing @ (Fencing::Promised | Fencing::NotStarted))) => {
                 pods.push((pod, fencing, release_us(failover)));
             }
-            Some((_, Fencing::Ignored)) if pod.active() => plan.push(report_unfenced(view, pod, now)),
+            Some((_, Fencing::Ignored)) if pod.active() => {
+                plan.push(report_unfenced(view, pod, now))
+            }
             _ => {}
         }
     }
-    let lease = view.find::<Lease>(&Key::new(LEASE_NAMESPACE, &key.name)).filter(is_of_fencing_agent);
-    let silent_us = lease.and_then(|lease| lease.annotation(SILENT_US)?.parse().ok()).unwrap_or(0_i64).max(0);
+    let lease =
+        view.find::<Lease>(&Key::new(LEASE_NAMESPACE, &key.name)).filter(is_of_fencing_agent);
+    let silent_us =
+        lease.and_then(|lease| lease.annotation(SILENT_US)?.parse().ok()).unwrap_or(0_i64).max(0);
     let is_due = |(.., release_us): &(&Pod, Fencing, i64)| *release_us <= silent_us;
     let mut taints = node.spec().taints().as_slice().to_vec();
     if silent_us == 0 && node.is_lease_expired() {
         taints.retain(|taint| taint.key() != TAINT);
-        plan.push(node.patch(typed!(Node { spec: { taints: Some(taints).filter(|taints| !taints.is_empty()) } })));
+        plan.push(node.patch(
+            typed!(Node { spec: { taints: Some(taints).filter(|taints| !taints.is_empty()) } }),
+        ));
     } else if node.is_lease_expired() {
         let stopped = pods.iter().filter(|pod| is_due(pod) && pod.1 == Fencing::Promised);
         plan.intents.extend(stopped.map(|(pod, ..)| Intent::InOrder(fail(view, pod, now))));
@@ -62,7 +68,10 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         // First, or replacements would be bound to this node. Pods that never started go only with this write: the
         // replacement of one that names the node would be deleted again and again.
         taints.push(typed!(Taint { key: TAINT, effect: TaintEffect::NoSchedule }));
-        let waiting = pods.iter().filter(|pod| pod.1 == Fencing::NotStarted).flat_map(|(pod, ..)| fail(view, pod, now));
+        let waiting = pods
+            .iter()
+            .filter(|pod| pod.1 == Fencing::NotStarted)
+            .flat_map(|(pod, ..)| fail(view, pod, now));
         plan.push(Intent::InOrder(
             [node.patch(typed!(Node { spec: { taints } }))].into_iter().chain(waiting).collect(),
         ));
@@ -75,7 +84,9 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         plan.again_at_us = now.until(&observation, next_us - silent_us);
         plan.observation = Some(observation);
         if plan.again_at_us.is_none() {
-            plan.push(lease.patch(typed!(Lease { metadata: { annotations: { SILENT_US => next_us.to_string() } } })));
+            plan.push(lease.patch(
+                typed!(Lease { metadata: { annotations: { SILENT_US => next_us.to_string() } } }),
+            ));
         }
     }
     plan
@@ -96,11 +107,16 @@ fn fail(view: &View, pod: &Pod, now: &Now) -> Vec<Intent> {
     if pod.finished() {
         return vec![force_delete(pod)];
     }
-    let message = format!("Node {} has not renewed its lease, so the pod has stopped and is replaced", pod.node);
-    let mut status = pod_disruption::status_with(view, pod, pod_disruption::target(REASON, &message), now);
-    status
-        .conditions_mut()
-        .set_condition(typed!(PodCondition { type: "Ready", status: ConditionStatus::False }), now.wall_us);
+    let message = format!(
+        "Node {} has not renewed its lease, so the pod has stopped and is replaced",
+        pod.node
+    );
+    let mut status =
+        pod_disruption::status_with(view, pod, pod_disruption::target(REASON, &message), now);
+    status.conditions_mut().set_condition(
+        typed!(PodCondition { type: "Ready", status: ConditionStatus::False }),
+        now.wall_us,
+    );
     fill!(status, phase: PodPhase::Failed, reason: REASON, message);
     vec![
         Intent::merge_status::<core::Pod>(&pod.meta, status),

@@ -46,9 +46,16 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::default();
     let Some(node) = view.find::<Node>(key) else { return plan };
     if !is_past_grace_period(&node) && is_silent(view, node, now, &mut plan) {
-        plan.push(node.patch_status(typed!(NodeStatus { conditions: unknown_conditions(&node, now.wall_us) })));
+        plan.push(node.patch_status(typed!(NodeStatus {
+            conditions: unknown_conditions(&node, now.wall_us)
+        })));
         if !node.is_suspected() {
-            plan.push(node.normal("NodeNotReady", format!("Node {} status is now: NodeNotReady", key.name)));
+            plan.push(
+                node.normal(
+                    "NodeNotReady",
+                    format!("Node {} status is now: NodeNotReady", key.name),
+                ),
+            );
         }
         return plan;
     }
@@ -56,7 +63,9 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let current = node.spec().taints().as_slice();
     let wanted = taints::wanted(&node, current.iter().any(taints::is_eviction), now.wall_us);
     if wanted != current {
-        plan.push(node.patch(typed!(Node { spec: { taints: Some(wanted).filter(|wanted| !wanted.is_empty()) } })));
+        plan.push(node.patch(
+            typed!(Node { spec: { taints: Some(wanted).filter(|wanted| !wanted.is_empty()) } }),
+        ));
     } else {
         plan.intents.extend(update_beta_labels(node));
     }
@@ -66,9 +75,10 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 /// Keeps the deprecated labels, which old manifests select by, equal to their successors.
 fn update_beta_labels(node: Object<'_, Node>) -> Option<Intent> {
     let mut labels = MapOf::<String>::default();
-    for (beta, stable) in
-        [("beta.kubernetes.io/os", "kubernetes.io/os"), ("beta.kubernetes.io/arch", "kubernetes.io/arch")]
-    {
+    for (beta, stable) in [
+        ("beta.kubernetes.io/os", "kubernetes.io/os"),
+        ("beta.kubernetes.io/arch", "kubernetes.io/arch"),
+    ] {
         if let Some(value) = node.meta.labels.get(stable)
             && node.meta.labels.get(beta) != Some(value)
         {
@@ -135,7 +145,9 @@ fn unknown_conditions(node: &Node, now_us: i64) -> ListOf<NodeCondition> {
         }
         fill!(condition, status, reason: STOPPED_REPORTING, message: "Kubelet stopped posting node status.");
     }
-    for type_ in OF_KUBELET.into_iter().filter(|type_| node.status().conditions().condition(type_).is_none()) {
+    for type_ in
+        OF_KUBELET.into_iter().filter(|type_| node.status().conditions().condition(type_).is_none())
+    {
         let condition = typed!(NodeCondition {
             type: type_,
             status,
@@ -161,12 +173,19 @@ fn pods_of_silent_node(view: &View, change: &Change) -> Vec<Key> {
 }
 
 fn mark_unready(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(pod) = view.pods.get(key).filter(|pod| pod.ready_since_us.is_some()) else { return Plan::default() };
+    let Some(pod) = view.pods.get(key).filter(|pod| pod.ready_since_us.is_some()) else {
+        return Plan::default();
+    };
     if !view.find_named::<Node>(&pod.node).is_some_and(|node| is_past_grace_period(&node)) {
         return Plan::default();
     }
     Plan::of([
-        set_condition(view, pod, typed!(PodCondition { type: "Ready", status: ConditionStatus::False }), now),
+        set_condition(
+            view,
+            pod,
+            typed!(PodCondition { type: "Ready", status: ConditionStatus::False }),
+            now,
+        ),
         Intent::warning(&POD, &pod.meta, "NodeNotReady", "Node is not ready"),
     ])
 }

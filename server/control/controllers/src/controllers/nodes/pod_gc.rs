@@ -15,7 +15,9 @@ pub(crate) static CONTROLLER: Controller =
 /// Deletes the oldest finished pods. One key stands for the whole cluster.
 pub(crate) static FINISHED: Controller = Controller::new(
     "terminated-pod-garbage-collector",
-    |_, change| change.new_pod().filter(|pod| pod.finished()).map(|_| Key::default()).into_iter().collect(),
+    |_, change| {
+        change.new_pod().filter(|pod| pod.finished()).map(|_| Key::default()).into_iter().collect()
+    },
     trim_finished,
 );
 
@@ -48,17 +50,27 @@ fn abandoned(view: &View, pod: &Pod) -> Option<Abandoned> {
     let Some(node) = view.body::<Node>(&key) else {
         return view.decoding_panic(&NODE, &key).is_none().then_some(Abandoned::NodeGone);
     };
-    let is_stuck = pod.meta.deleting && node.is_out_of_service() && node.readiness() != Some(ConditionStatus::True);
+    let is_stuck = pod.meta.deleting
+        && node.is_out_of_service()
+        && node.readiness() != Some(ConditionStatus::True);
     is_stuck.then_some(Abandoned::NodeOutOfService)
 }
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&NODE)
-        && (change.old.is_none() || change.new.is_none() || change.both_of().any(Node::is_out_of_service))
+        && (change.old.is_none()
+            || change.new.is_none()
+            || change.both_of().any(Node::is_out_of_service))
     {
         return view.pods.on_node(&change.key.name).map(|pod| pod.meta.key()).collect();
     }
-    change.both_pods().last().and_then(|pod| abandoned(view, pod)).map(|_| change.key.clone()).into_iter().collect()
+    change
+        .both_pods()
+        .last()
+        .and_then(|pod| abandoned(view, pod))
+        .map(|_| change.key.clone())
+        .into_iter()
+        .collect()
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
@@ -81,7 +93,8 @@ fn collect(view: &View, pod: &Pod, why: Abandoned, now: &Now) -> Option<Intent> 
         // The controllers that hold it wait for its end.
         let mut status = PodStatus::default();
         if why == Abandoned::NodeGone {
-            let condition = pod_disruption::target("DeletionByPodGC", "PodGC: node no longer exists");
+            let condition =
+                pod_disruption::target("DeletionByPodGC", "PodGC: node no longer exists");
             status = pod_disruption::status_with(view, pod, condition, now);
         }
         status.set_phase(PodPhase::Failed);
@@ -98,7 +111,11 @@ fn trim_finished(view: &View, _: &Key, now: &Now) -> Plan {
     }
     let observation = now.observe("too many".to_owned());
     if let Some(due_us) = now.until(&observation, TRIM_PERIOD_US) {
-        return Plan { again_at_us: Some(due_us), observation: Some(observation), ..Plan::default() };
+        return Plan {
+            again_at_us: Some(due_us),
+            observation: Some(observation),
+            ..Plan::default()
+        };
     }
     let mut pods: Vec<_> = view.pods_by(Index::FinishedPods).collect();
     pods.sort_by_key(|pod| pod.meta.created_us);
@@ -106,6 +123,10 @@ fn trim_finished(view: &View, _: &Key, now: &Now) -> Plan {
 }
 
 pub(super) fn force_delete(pod: &Pod) -> Intent {
-    let deletion = Deletion { uid: Some(pod.meta.uid.clone()), grace_period_s: Some(0), ..Deletion::default() };
+    let deletion = Deletion {
+        uid: Some(pod.meta.uid.clone()),
+        grace_period_s: Some(0),
+        ..Deletion::default()
+    };
     Intent::Delete { target: Target::of(&POD, &pod.meta.namespace, &pod.meta.name), deletion }
 }

@@ -28,15 +28,26 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(pod) = view.pods.get(key).filter(|pod| !pod.meta.deleting) else { return Plan::default() };
+    let Some(pod) = view.pods.get(key).filter(|pod| !pod.meta.deleting) else {
+        return Plan::default();
+    };
     let event = |what: &str| {
-        Intent::normal(&POD, &pod.meta, "TaintManagerEviction", format!("{what} Pod {}/{}", key.namespace, key.name))
+        Intent::normal(
+            &POD,
+            &pod.meta,
+            "TaintManagerEviction",
+            format!("{what} Pod {}/{}", key.namespace, key.name),
+        )
     };
     let tolerations = || pod.tolerations.iter().map(|toleration| (toleration, toleration.seconds));
-    let limits = evicting_on(view, &pod.node).filter_map(|taint| tolerated_us(tolerations(), taint));
+    let limits =
+        evicting_on(view, &pod.node).filter_map(|taint| tolerated_us(tolerations(), taint));
     let Some(limit_us) = limits.min() else {
         return Plan::of(
-            now.last.iter().filter(|last| last.what == pod.meta.uid).map(|_| event("Cancelling deletion of")),
+            now.last
+                .iter()
+                .filter(|last| last.what == pod.meta.uid)
+                .map(|_| event("Cancelling deletion of")),
         );
     };
     // From when this manager saw it there first, not from the taint's `timeAdded`: as Kubernetes counts, which no clock that
@@ -45,9 +56,12 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let again_at_us = now.until(&observation, limit_us);
     let mut plan = Plan { again_at_us, observation: Some(observation), ..Plan::default() };
     if again_at_us.is_none() {
-        let condition =
-            pod_disruption::target("DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint");
-        plan.intents = vec![pod_disruption::evict(view, pod, condition, now), event("Marking for deletion")];
+        let condition = pod_disruption::target(
+            "DeletionByTaintManager",
+            "Taint manager: deleting due to NoExecute taint",
+        );
+        plan.intents =
+            vec![pod_disruption::evict(view, pod, condition, now), event("Marking for deletion")];
     }
     plan
 }

@@ -35,7 +35,9 @@ fn is_managed(taint: &Taint) -> bool {
 /// The taints that a node should have, those of users included. `evicts` allows the NoExecute taint.
 pub(super) fn wanted(node: &Node, evicts: bool, now_us: i64) -> Vec<Taint> {
     let conditions = node.status().conditions();
-    let holding = OF_CONDITIONS.iter().filter(|(type_, status, _)| conditions.status_of(type_) == Some(*status));
+    let holding = OF_CONDITIONS
+        .iter()
+        .filter(|(type_, status, _)| conditions.status_of(type_) == Some(*status));
     let mut wanted: Vec<_> = holding.map(|(.., key)| (*key, NoSchedule)).collect();
     wanted.extend(match conditions.condition("Ready").map(|ready| ready.status()) {
         None => Some((NOT_READY, NoSchedule)),
@@ -48,10 +50,16 @@ pub(super) fn wanted(node: &Node, evicts: bool, now_us: i64) -> Vec<Taint> {
     if node.spec().unschedulable() == Some(true) {
         wanted.push((UNSCHEDULABLE, NoSchedule));
     }
-    let is = |taint: &Taint, (key, effect): (&str, _)| taint.key() == key && taint.effect() == Some(effect);
+    let is = |taint: &Taint, (key, effect): (&str, _)| {
+        taint.key() == key && taint.effect() == Some(effect)
+    };
     let mut all = node.spec().taints().as_slice().to_vec();
     all.retain(|taint| !is_managed(taint) || wanted.iter().any(|wanted| is(taint, *wanted)));
     wanted.retain(|wanted| !all.iter().any(|taint| is(taint, *wanted)));
-    all.extend(wanted.into_iter().map(|(key, effect)| typed!(Taint { key, effect, time_added: Time::at(now_us) })));
+    all.extend(
+        wanted
+            .into_iter()
+            .map(|(key, effect)| typed!(Taint { key, effect, time_added: Time::at(now_us) })),
+    );
     all
 }

@@ -13,8 +13,13 @@ pub(crate) static CONTROLLER: Controller =
 
 const TTL: &str = "node.alpha.kubernetes.io/ttl";
 /// Numbers of nodes and their seconds, as in Kubernetes. They overlap, so that a node that comes and goes changes no other.
-const STEPS: [(RangeInclusive<usize>, &str); 5] =
-    [(0..=100, "0"), (90..=500, "15"), (450..=1000, "30"), (900..=2000, "60"), (1800..=usize::MAX, "300")];
+const STEPS: [(RangeInclusive<usize>, &str); 5] = [
+    (0..=100, "0"),
+    (90..=500, "15"),
+    (450..=1000, "30"),
+    (900..=2000, "60"),
+    (1800..=usize::MAX, "300"),
+];
 
 /// Each node follows the size of the cluster at its own next change, which spreads the writes.
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
@@ -23,10 +28,18 @@ fn wakes(_: &View, change: &Change) -> Vec<Key> {
 
 fn reconcile(view: &View, key: &Key, _now: &Now) -> Plan {
     let Some(node) = view.find::<Node>(key) else { return Plan::default() };
-    let fitting =
-        || STEPS.into_iter().filter(|(sizes, _)| sizes.contains(&view.nodes.len())).map(|(_, seconds)| seconds);
+    let fitting = || {
+        STEPS
+            .into_iter()
+            .filter(|(sizes, _)| sizes.contains(&view.nodes.len()))
+            .map(|(_, seconds)| seconds)
+    };
     if fitting().any(|seconds| node.annotation(TTL) == Some(seconds)) {
         return Plan::default();
     }
-    Plan::of(fitting().next().map(|seconds| node.patch(typed!(Node { metadata: { annotations: { TTL => seconds } } }))))
+    Plan::of(
+        fitting().next().map(|seconds| {
+            node.patch(typed!(Node { metadata: { annotations: { TTL => seconds } } }))
+        }),
+    )
 }

@@ -11,7 +11,8 @@ use super::taints;
 use crate::objects::{NodeExt, Object};
 use crate::{Change, Controller, Index, Key, NodeSettings, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("node-zones-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("node-zones-controller", wakes, reconcile);
 
 /// The longest pause between two evictions, a year: a smaller rate must not overflow a time.
 const INTERVAL_MAX_US: f64 = 365.0 * 86_400.0 * 1e6;
@@ -28,15 +29,17 @@ struct Health {
 impl Health {
     /// The health of a zone, or of all zones.
     fn of(view: &View, zone: Option<&str>) -> Self {
-        let count = |is_ready| view.count(&Index::ZoneNodes { zone: zone.map(str::to_owned), is_ready });
+        let count =
+            |is_ready| view.count(&Index::ZoneNodes { zone: zone.map(str::to_owned), is_ready });
         Self { ready: count(true), unready: count(false) }
     }
 
     /// The pause between two evictions; `None` when there are none. A zone that is down entirely is left at the normal rate.
     fn interval_us(self, settings: &NodeSettings) -> Option<i64> {
         let size = self.ready + self.unready;
-        let is_partly_down =
-            self.ready > 0 && self.unready > 2 && self.unready as f64 / size as f64 >= settings.unhealthy_share;
+        let is_partly_down = self.ready > 0
+            && self.unready > 2
+            && self.unready as f64 / size as f64 >= settings.unhealthy_share;
         let rate = match is_partly_down {
             false => settings.eviction_rate,
             true if size > settings.small_zone => settings.secondary_eviction_rate,
@@ -49,7 +52,12 @@ impl Health {
 /// One key stands for the whole cluster.
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
     let matters = change.differs(|node: &Node| {
-        (node.readiness(), node.is_suspected(), node.spec().taints().as_slice(), node.metadata().labels())
+        (
+            node.readiness(),
+            node.is_suspected(),
+            node.spec().taints().as_slice(),
+            node.metadata().labels(),
+        )
     });
     if matters { vec![Key::default()] } else { Vec::new() }
 }
@@ -63,15 +71,21 @@ fn reconcile(view: &View, _: &Key, now: &Now) -> Plan {
     let cluster = Health::of(view, None);
     let is_tainted = |node: &Object<'_, Node>| node.spec().taints().iter().any(taints::is_eviction);
     let (tainted, waiting): (Vec<_>, Vec<_>) = unready.into_iter().partition(is_tainted);
-    let set_taints = |node: Object<'_, Node>, taints: Vec<Taint>| node.patch(typed!(Node { spec: { taints } }));
+    let set_taints =
+        |node: Object<'_, Node>, taints: Vec<Taint>| node.patch(typed!(Node { spec: { taints } }));
     if cluster.ready == 0 && cluster.unready > 0 {
         // The masters are cut off, and pods would have nowhere to go.
-        return Plan::of(tainted.into_iter().map(|node| set_taints(node, taints::wanted(&node, false, now.wall_us))));
+        return Plan::of(
+            tainted
+                .into_iter()
+                .map(|node| set_taints(node, taints::wanted(&node, false, now.wall_us))),
+        );
     }
     let mut last = now.recall::<LastTainted>().cloned().unwrap_or_default();
     for node in waiting {
         let zone = node.failure_domain();
-        let Some(interval_us) = Health::of(view, Some(&zone)).interval_us(&view.node_settings) else {
+        let Some(interval_us) = Health::of(view, Some(&zone)).interval_us(&view.node_settings)
+        else {
             continue;
         };
         let wait_us = last.get(&zone).map_or(0, |last_us| last_us + interval_us - now.steady_us);

@@ -26,7 +26,9 @@ use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
 /// Creates and deletes the attachments of a volume.
 pub(crate) static CONTROLLER: Controller =
-    Controller::new("attachdetach-controller", volumes_of, reconcile).of(&PERSISTENT_VOLUME).keeping_timers();
+    Controller::new("attachdetach-controller", volumes_of, reconcile)
+        .of(&PERSISTENT_VOLUME)
+        .keeping_timers();
 
 /// Keeps `status.volumesAttached` of a node.
 pub(crate) static NODE_STATUS: Controller =
@@ -74,11 +76,18 @@ impl<'a> CsiVolume<'a> {
     }
 
     fn is_reported_on(self, node: Object<'_, Node>) -> bool {
-        node.status().volumes_attached().iter().any(|attached| attached.name() == self.unique_name())
+        node.status()
+            .volumes_attached()
+            .iter()
+            .any(|attached| attached.name() == self.unique_name())
     }
 
     fn is_shareable(self) -> bool {
-        self.object.spec().access_modes().iter().any(|mode| matches!(mode, Some(ReadWriteMany | ReadOnlyMany)))
+        self.object
+            .spec()
+            .access_modes()
+            .iter()
+            .any(|mode| matches!(mode, Some(ReadWriteMany | ReadOnlyMany)))
     }
 
     /// Whether it may leave a fenced node without an unmount. That node's kernel can still write cached pages.
@@ -95,11 +104,17 @@ impl<'a> CsiVolume<'a> {
             .is_none_or(|driver| driver.spec().attach_required() != Some(false));
         let claim = claim_key(&self.object).and_then(|claim| view.find(&claim));
         let is_bound = |claim: &Claim<'_>| {
-            is_reserved_for(self.object, *claim) && claim.spec().volume_name() == self.object.meta.name
+            is_reserved_for(self.object, *claim)
+                && claim.spec().volume_name() == self.object.meta.name
         };
-        let Some(claim) = claim.filter(|claim| is_attachable && is_bound(claim)) else { return Vec::new() };
+        let Some(claim) = claim.filter(|claim| is_attachable && is_bound(claim)) else {
+            return Vec::new();
+        };
         let pods = view.pods_by(Index::PodsOfVolumeClaim(claim.meta.key())).map(|pod| &**pod);
-        pods.filter(|pod| !pod.finished() && view.find_named::<Node>(&pod.node).is_some_and(is_managed)).collect()
+        pods.filter(|pod| {
+            !pod.finished() && view.find_named::<Node>(&pod.node).is_some_and(is_managed)
+        })
+        .collect()
     }
 }
 
@@ -126,10 +141,17 @@ fn volumes_of(view: &View, change: &Change) -> Vec<Key> {
     } else if change.is(&CSI_DRIVER) {
         view.all::<PersistentVolume>("").map(|(key, _)| key.clone()).collect()
     } else if change.is(&NODE) {
-        let attachments = view.find_by::<VolumeAttachment>(Index::AttachmentsOfNode(change.key.name.clone()));
-        let mut keys: Vec<Key> = attachments.map(|attachment| Key::new("", volume_of(attachment.body))).collect();
+        let attachments =
+            view.find_by::<VolumeAttachment>(Index::AttachmentsOfNode(change.key.name.clone()));
+        let mut keys: Vec<Key> =
+            attachments.map(|attachment| Key::new("", volume_of(attachment.body))).collect();
         if change.differs(|node: &Node| node.metadata().annotations().get(MANAGED)) {
-            keys.extend(view.pods.on_node(&change.key.name).flat_map(|pod| pod.volume_claims()).flat_map(of_claim));
+            keys.extend(
+                view.pods
+                    .on_node(&change.key.name)
+                    .flat_map(|pod| pod.volume_claims())
+                    .flat_map(of_claim),
+            );
         }
         keys
     } else {
@@ -140,9 +162,14 @@ fn volumes_of(view: &View, change: &Change) -> Vec<Key> {
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some(volume) = CsiVolume::find(view, &key.name) else { return Plan::default() };
     let users = volume.users(view);
-    let attachments = view.find_by::<VolumeAttachment>(Index::AttachmentsOfVolume(key.name.clone()));
-    let attachments: BTreeMap<&str, Attachment<'_>> = attachments.map(|one| (node_of(one.body), one)).collect();
-    let mut plan = Plan::report_once(now, users.iter().filter_map(|pod| obstacle(volume, pod, &users, &attachments)));
+    let attachments =
+        view.find_by::<VolumeAttachment>(Index::AttachmentsOfVolume(key.name.clone()));
+    let attachments: BTreeMap<&str, Attachment<'_>> =
+        attachments.map(|one| (node_of(one.body), one)).collect();
+    let mut plan = Plan::report_once(
+        now,
+        users.iter().filter_map(|pod| obstacle(volume, pod, &users, &attachments)),
+    );
     let wanted: BTreeSet<&str> = users.iter().map(|pod| &*pod.node).collect();
     let room = if volume.is_shareable() { usize::MAX } else { usize::from(attachments.is_empty()) };
     for node in wanted.iter().filter(|node| !attachments.contains_key(*node)).take(room) {
@@ -156,7 +183,9 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
             plan.push(Intent::create("", &name, attachment));
         }
     }
-    let unused = attachments.iter().filter(|(node, attachment)| !wanted.contains(*node) && !attachment.meta.deleting);
+    let unused = attachments
+        .iter()
+        .filter(|(node, attachment)| !wanted.contains(*node) && !attachment.meta.deleting);
     detach(view, volume, unused.map(|(_, attachment)| *attachment), now, &mut plan);
     plan
 }
@@ -171,13 +200,20 @@ fn detach<'a>(
     let mut waiting = UnusedSince::new();
     for attachment in unused {
         let name = node_of(attachment.body);
-        let since_us = now.recall::<UnusedSince>().and_then(|all| all.get(name)).copied().unwrap_or(now.steady_us);
+        let since_us = now
+            .recall::<UnusedSince>()
+            .and_then(|all| all.get(name))
+            .copied()
+            .unwrap_or(now.steady_us);
         let left_us = since_us + UNMOUNT_TIMEOUT_US - now.steady_us;
         let is_due = view.find_named::<Node>(name).is_none_or(|node| {
             let is_unmounted = !volume.is_mounted_on(node) && !volume.is_reported_on(node);
-            let is_given_up = left_us <= 0 && !node.status().conditions().is_true("Ready") && !node.is_suspected();
+            let is_given_up = left_us <= 0
+                && !node.status().conditions().is_true("Ready")
+                && !node.is_suspected();
             let is_failed_over = node.is_lease_expired() && volume.follows_failover(view);
-            is_managed(node) && (is_unmounted || is_given_up || is_failed_over || node.is_out_of_service())
+            is_managed(node)
+                && (is_unmounted || is_given_up || is_failed_over || node.is_out_of_service())
         });
         waiting.insert(name.to_owned(), since_us);
         if is_due {
@@ -210,7 +246,9 @@ fn obstacle(
         None => {
             let holders = users.iter().filter(|other| attachments.contains_key(&*other.node));
             let why = match &holders.map(|other| &*other.meta.name).collect::<Vec<_>>()[..] {
-                [] => "exclusively attached to one node and can't be attached to another".to_owned(),
+                [] => {
+                    "exclusively attached to one node and can't be attached to another".to_owned()
+                }
                 holders => format!("used by pod(s) {}", holders.join(", ")),
             };
             format!("Multi-Attach error for volume {name:?} Volume is already {why}")
@@ -228,10 +266,14 @@ fn nodes_of(_: &View, change: &Change) -> Vec<Key> {
 }
 
 fn report(view: &View, key: &Key, _now: &Now) -> Plan {
-    let Some(node) = view.find::<Node>(key).filter(|node| is_managed(*node)) else { return Plan::default() };
+    let Some(node) = view.find::<Node>(key).filter(|node| is_managed(*node)) else {
+        return Plan::default();
+    };
     let volumes = view
         .find_by::<VolumeAttachment>(Index::AttachmentsOfNode(key.name.clone()))
-        .filter(|attachment| attachment.status().attached() == Some(true) && !attachment.meta.deleting)
+        .filter(|attachment| {
+            attachment.status().attached() == Some(true) && !attachment.meta.deleting
+        })
         .filter_map(|attachment| CsiVolume::find(view, volume_of(attachment.body)));
     let (mut attached, mut events) = (BTreeSet::new(), Vec::new());
     for volume in volumes {
@@ -241,13 +283,23 @@ fn report(view: &View, key: &Key, _now: &Now) -> Plan {
             attached.insert(volume.unique_name());
         }
         if !volume.is_reported_on(node) {
-            let message = format!("AttachVolume.Attach succeeded for volume {:?} ", volume.object.meta.name);
-            events.extend(users.iter().map(|pod| Intent::normal(&POD, &pod.meta, "SuccessfulAttachVolume", &message)));
+            let message =
+                format!("AttachVolume.Attach succeeded for volume {:?} ", volume.object.meta.name);
+            events.extend(
+                users
+                    .iter()
+                    .map(|pod| Intent::normal(&POD, &pod.meta, "SuccessfulAttachVolume", &message)),
+            );
         }
     }
     if attached.iter().eq(node.status().volumes_attached().iter().map(AttachedVolume::name)) {
         return Plan::default();
     }
-    let list: Vec<_> = attached.iter().map(|name| typed!(AttachedVolume { name, device_path: "" })).collect();
-    Plan::of([node.patch_status(typed!(NodeStatus { volumes_attached: list }))].into_iter().chain(events))
+    let list: Vec<_> =
+        attached.iter().map(|name| typed!(AttachedVolume { name, device_path: "" })).collect();
+    Plan::of(
+        [node.patch_status(typed!(NodeStatus { volumes_attached: list }))]
+            .into_iter()
+            .chain(events),
+    )
 }

@@ -8,14 +8,15 @@ use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::storage_class::STORAGE_CLASS;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;
 use api_types::core::{
-    PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimPhase, PersistentVolumeClaimStatus,
-    PersistentVolumePhase, PersistentVolumeSpec,
+    PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimPhase,
+    PersistentVolumeClaimStatus, PersistentVolumePhase, PersistentVolumeSpec,
 };
 use api_types::storage::{StorageClass, VolumeBindingMode};
 use api_types::{View as _, fill, typed};
 
 use super::annotations::{
-    BETA_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, PRE_RESIZE_CAPACITY, PROVISIONER, SELECTED_NODE,
+    BETA_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, PRE_RESIZE_CAPACITY, PROVISIONER,
+    SELECTED_NODE,
 };
 use super::{Claim, Volume, default_class, local_path, matching};
 use crate::objects::VolumeOrClaim;
@@ -31,9 +32,12 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         return unbound(&change.key.name).chain(unbound("")).collect();
     }
     if change.is(&PERSISTENT_VOLUME) {
-        let mut keys: Vec<Key> = view.keys(Index::ClaimsOfVolume(change.key.name.clone())).cloned().collect();
+        let mut keys: Vec<Key> =
+            view.keys(Index::ClaimsOfVolume(change.key.name.clone())).cloned().collect();
         keys.extend(change.both_of().filter_map(claim_key));
-        if let Some(volume) = view.body::<PersistentVolume>(&change.key).filter(|volume| claim_key(volume).is_none()) {
+        if let Some(volume) =
+            view.body::<PersistentVolume>(&change.key).filter(|volume| claim_key(volume).is_none())
+        {
             keys.extend(unbound(volume.class_name()));
         }
         return keys;
@@ -49,18 +53,24 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let name = claim.spec().volume_name();
     let volume = view.find_named::<PersistentVolume>(name);
     match (claim.annotation(BIND_COMPLETED), volume) {
-        (Some(_), Some(volume)) if claim_key(&volume).is_none() || matching::is_reserved_for(volume, claim) => {
+        (Some(_), Some(volume))
+            if claim_key(&volume).is_none() || matching::is_reserved_for(volume, claim) =>
+        {
             bind(volume, claim)
         }
-        (Some(_), Some(_)) => {
-            lose(claim, "ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly")
-        }
+        (Some(_), Some(_)) => lose(
+            claim,
+            "ClaimMisbound",
+            "Two claims are bound to the same volume, this one is bound incorrectly",
+        ),
         (Some(_), None) => {
             let lost = if name.is_empty() { "reference to" } else { "its" };
             lose(
                 claim,
                 "ClaimLost",
-                &format!("Bound claim has lost {lost} PersistentVolume. Data on the volume is lost!"),
+                &format!(
+                    "Bound claim has lost {lost} PersistentVolume. Data on the volume is lost!"
+                ),
             )
         }
         (None, Some(volume)) => bind_requested(volume, claim, now),
@@ -75,10 +85,18 @@ fn bind_requested(volume: Volume<'_>, claim: Claim<'_>, now: &Now) -> Plan {
     let obstacle = if matching::is_reserved_for(volume, claim) {
         None
     } else if claim_key(&volume).is_some() {
-        Some(claim.warning("FailedBinding", format!("volume {name:?} already bound to a different claim.")))
+        Some(claim.warning(
+            "FailedBinding",
+            format!("volume {name:?} already bound to a different claim."),
+        ))
     } else {
         let why = matching::mismatch(volume, claim);
-        why.map(|why| claim.warning("VolumeMismatch", format!("Cannot bind to requested volume {name:?}: {why}")))
+        why.map(|why| {
+            claim.warning(
+                "VolumeMismatch",
+                format!("Cannot bind to requested volume {name:?}: {why}"),
+            )
+        })
     };
     obstacle.map_or_else(|| bind(volume, claim), |event| Plan::report_once(now, [event]))
 }
@@ -87,32 +105,50 @@ fn find_volume(view: &View, claim: Claim<'_>, now: &Now) -> Plan {
     let name = claim.class_name();
     let class = view.find_named::<StorageClass>(name);
     // With delayed binding the scheduler chooses the volume, together with the node.
-    let is_delayed =
-        class.is_some_and(|class| class.volume_binding_mode() == Some(VolumeBindingMode::WaitForFirstConsumer));
+    let is_delayed = class.is_some_and(|class| {
+        class.volume_binding_mode() == Some(VolumeBindingMode::WaitForFirstConsumer)
+    });
     let unclaimed = || if is_delayed { None } else { matching::best_unclaimed(view, claim) };
     if let Some(volume) = matching::reserved(view, claim).or_else(unclaimed) {
         return bind(volume, claim);
     }
     if let (None, Some(default)) = (claim.stated_class(), default_class::find(view)) {
-        return Plan::of([claim.patch(typed!(PersistentVolumeClaim { spec: { storage_class_name: default } }))]);
+        return Plan::of([
+            claim.patch(typed!(PersistentVolumeClaim { spec: { storage_class_name: default } }))
+        ]);
     }
     let event = match class {
-        Some(_) if is_delayed && claim.annotation(SELECTED_NODE).is_none() => awaiting_consumer(view, claim),
-        Some(class) => return provision(claim, class.provisioner(), now),
-        None if name.is_empty() => {
-            claim.normal("FailedBinding", "no persistent volumes available for this claim and no storage class is set")
+        Some(_) if is_delayed && claim.annotation(SELECTED_NODE).is_none() => {
+            awaiting_consumer(view, claim)
         }
-        None => claim.warning("ProvisioningFailed", format!("storageclass.storage.k8s.io {name:?} not found")),
+        Some(class) => return provision(claim, class.provisioner(), now),
+        None if name.is_empty() => claim.normal(
+            "FailedBinding",
+            "no persistent volumes available for this claim and no storage class is set",
+        ),
+        None => claim.warning(
+            "ProvisioningFailed",
+            format!("storageclass.storage.k8s.io {name:?} not found"),
+        ),
     };
     Plan::report_once(now, [event])
 }
 
 fn awaiting_consumer(view: &View, claim: Claim<'_>) -> Intent {
-    let pods = view.pods_by(Index::PodsOfVolumeClaim(claim.meta.key())).filter(|pod| pod.node.is_empty());
+    let pods =
+        view.pods_by(Index::PodsOfVolumeClaim(claim.meta.key())).filter(|pod| pod.node.is_empty());
     match &pods.map(|pod| &*pod.meta.name).collect::<Vec<_>>()[..] {
-        [] => claim.normal("WaitForFirstConsumer", "waiting for first consumer to be created before binding"),
-        [pod] => claim.normal("WaitForPodScheduled", format!("waiting for pod {pod} to be scheduled")),
-        pods => claim.normal("WaitForPodScheduled", format!("waiting for pods {} to be scheduled", pods.join(","))),
+        [] => claim.normal(
+            "WaitForFirstConsumer",
+            "waiting for first consumer to be created before binding",
+        ),
+        [pod] => {
+            claim.normal("WaitForPodScheduled", format!("waiting for pod {pod} to be scheduled"))
+        }
+        pods => claim.normal(
+            "WaitForPodScheduled",
+            format!("waiting for pods {} to be scheduled", pods.join(",")),
+        ),
     }
 }
 
@@ -143,7 +179,8 @@ fn provision(claim: Claim<'_>, provisioner: &str, now: &Now) -> Plan {
 /// The next write of a binding; none when it is complete.
 fn bind(volume: Volume<'_>, claim: Claim<'_>) -> Plan {
     if volume.spec().claim_ref().uid() != claim.meta.uid {
-        let mut patch = typed!(PersistentVolume { spec: { claim_ref: matching::reference(claim) } });
+        let mut patch =
+            typed!(PersistentVolume { spec: { claim_ref: matching::reference(claim) } });
         if claim_key(&volume).is_none() {
             fill!(patch, metadata: { annotations: { BOUND_BY_CONTROLLER => "yes" } });
         }
@@ -160,22 +197,29 @@ fn bind(volume: Volume<'_>, claim: Claim<'_>) -> Plan {
         return Plan::of([claim.patch(patch)]);
     }
     // A client that sees the claim Bound finds the volume Bound too.
-    Plan::of(bound_status(volume, claim).filter(|_| volume.status().phase() == Some(PersistentVolumePhase::Bound)))
+    Plan::of(
+        bound_status(volume, claim)
+            .filter(|_| volume.status().phase() == Some(PersistentVolumePhase::Bound)),
+    )
 }
 
 /// Capacity and attributes are copied only when the claim becomes Bound: after that they are the resizer's to report.
 fn bound_status(volume: Volume<'_>, claim: Claim<'_>) -> Option<Intent> {
     let (spec, status) = (volume.spec(), claim.status());
     let phase = PersistentVolumeClaimPhase::Bound;
-    let mut fields = typed!(PersistentVolumeClaimStatus { phase, access_modes: spec.access_modes() });
+    let mut fields =
+        typed!(PersistentVolumeClaimStatus { phase, access_modes: spec.access_modes() });
     if status.phase() == Some(phase) {
-        return (!same(status.access_modes().json(), spec.access_modes().json())).then(|| claim.patch_status(fields));
+        return (!same(status.access_modes().json(), spec.access_modes().json()))
+            .then(|| claim.patch_status(fields));
     }
     match volume.annotation(PRE_RESIZE_CAPACITY) {
         Some(size) => fields.capacity_mut().insert(matching::STORAGE, size),
         None => fields.set_capacity(spec.capacity()),
     }
-    fields.set_current_volume_attributes_class_name(spec.text(PersistentVolumeSpec::VOLUME_ATTRIBUTES_CLASS_NAME));
+    fields.set_current_volume_attributes_class_name(
+        spec.text(PersistentVolumeSpec::VOLUME_ATTRIBUTES_CLASS_NAME),
+    );
     Some(claim.patch_status(fields))
 }
 

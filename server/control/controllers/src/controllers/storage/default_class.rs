@@ -10,19 +10,23 @@ use api_types::typed;
 use super::local_path;
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("default-storageclass-controller", wakes, reconcile);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("default-storageclass-controller", wakes, reconcile);
 
 /// The name of the default class; of several, the newest.
 pub(super) fn find(view: &View) -> Option<&str> {
-    let classes = view.all::<StorageClass>("").filter_map(|(key, _)| view.find::<StorageClass>(key));
-    let defaults = classes.filter(|class| IS_DEFAULT.iter().any(|name| class.annotation(name) == Some("true")));
+    let classes =
+        view.all::<StorageClass>("").filter_map(|(key, _)| view.find::<StorageClass>(key));
+    let defaults = classes
+        .filter(|class| IS_DEFAULT.iter().any(|name| class.annotation(name) == Some("true")));
     defaults.min_by_key(|class| Reverse(class.meta.created_us)).map(|class| &*class.meta.name)
 }
 
 /// Only a node that begins to offer a folder: an administrator can delete the class in order to replace it.
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
-    let [before, after] =
-        change.before_and_after::<Node>().map(|node| node?.metadata().annotations().get(local_path::NODE_FOLDER));
+    let [before, after] = change
+        .before_and_after::<Node>()
+        .map(|node| node?.metadata().annotations().get(local_path::NODE_FOLDER));
     let offers_folder = after.is_some() && after != before;
     if offers_folder { vec![Key::new("", "local-path")] } else { Vec::new() }
 }

@@ -9,14 +9,19 @@ use crate::controllers::ownership::metadata_from_template;
 use crate::objects::Pod;
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("ephemeral_volume", wakes, reconcile).of(&POD);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("ephemeral_volume", wakes, reconcile).of(&POD);
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&PERSISTENT_VOLUME_CLAIM) && change.new.is_none() {
         return view.keys(Index::PodsOfVolumeClaim(change.key.clone())).cloned().collect();
     }
     let comes_or_goes = change.old.is_none() || change.new.is_none();
-    change.both_pods().filter(|pod| comes_or_goes && has_ephemeral(pod)).map(|pod| pod.meta.key()).collect()
+    change
+        .both_pods()
+        .filter(|pod| comes_or_goes && has_ephemeral(pod))
+        .map(|pod| pod.meta.key())
+        .collect()
 }
 
 fn has_ephemeral(pod: &Pod) -> bool {
@@ -24,7 +29,8 @@ fn has_ephemeral(pod: &Pod) -> bool {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(pod) = view.pods.get(key).filter(|pod| has_ephemeral(pod) && !pod.meta.deleting) else {
+    let Some(pod) = view.pods.get(key).filter(|pod| has_ephemeral(pod) && !pod.meta.deleting)
+    else {
         return Plan::default();
     };
     let Some(stored) = view.read::<core::Pod>(key) else { return Plan::default() };
@@ -47,7 +53,9 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
             }
         };
         let message = failure.map(|why| format!("ephemeral volume {}: {why}", volume.name()));
-        warnings.extend(message.map(|message| Intent::warning(&POD, &pod.meta, "FailedBinding", message)));
+        warnings.extend(
+            message.map(|message| Intent::warning(&POD, &pod.meta, "FailedBinding", message)),
+        );
     }
     let mut plan = Plan::report_once(now, warnings);
     plan.intents.extend(creations);

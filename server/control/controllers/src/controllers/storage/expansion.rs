@@ -4,7 +4,8 @@
 
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_types::core::{
-    PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimPhase, PersistentVolumeClaimStatus,
+    PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimPhase,
+    PersistentVolumeClaimStatus,
 };
 use api_types::typed;
 
@@ -13,30 +14,39 @@ use super::local_path;
 use super::matching::{STORAGE, is_reserved_for, request, size};
 use crate::{Controller, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller =
-    Controller::new("volume_expand", |_, change| change.key_if(&PERSISTENT_VOLUME_CLAIM), reconcile)
-        .of(&PERSISTENT_VOLUME_CLAIM);
+pub(crate) static CONTROLLER: Controller = Controller::new(
+    "volume_expand",
+    |_, change| change.key_if(&PERSISTENT_VOLUME_CLAIM),
+    reconcile,
+)
+.of(&PERSISTENT_VOLUME_CLAIM);
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let claim = view
         .find::<PersistentVolumeClaim>(key)
         .filter(|claim| claim.status().phase() == Some(PersistentVolumeClaimPhase::Bound));
-    let Some(claim) = claim.filter(|claim| request(*claim) > size(claim.status().capacity())) else {
+    let Some(claim) = claim.filter(|claim| request(*claim) > size(claim.status().capacity()))
+    else {
         return Plan::default();
     };
     let volume = view.find_named::<PersistentVolume>(claim.spec().volume_name());
-    let Some(volume) = volume.filter(|volume| is_reserved_for(*volume, claim)) else { return Plan::default() };
+    let Some(volume) = volume.filter(|volume| is_reserved_for(*volume, claim)) else {
+        return Plan::default();
+    };
     if volume.annotation(PROVISIONED_BY) != Some(local_path::NAME) {
-        let event = claim.normal("ExternalExpanding", "waiting for an external controller to expand this PVC");
+        let event = claim
+            .normal("ExternalExpanding", "waiting for an external controller to expand this PVC");
         return Plan::report_once(now, [event]);
     }
     if size(volume.spec().capacity()) < request(claim) {
-        return Plan::of(
-            [volume.patch(typed!(PersistentVolume { spec: { capacity: { STORAGE => request(claim) } } }))],
-        );
+        return Plan::of([volume.patch(
+            typed!(PersistentVolume { spec: { capacity: { STORAGE => request(claim) } } }),
+        )]);
     }
     Plan::of([
-        claim.patch_status(typed!(PersistentVolumeClaimStatus { capacity: volume.spec().capacity() })),
+        claim.patch_status(typed!(PersistentVolumeClaimStatus {
+            capacity: volume.spec().capacity()
+        })),
         claim.normal("VolumeResizeSuccessful", "Resize volume succeeded"),
     ])
 }

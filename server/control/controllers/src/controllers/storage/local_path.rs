@@ -8,8 +8,9 @@ use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::local_path::{self, MOUNTED};
 use api_kinds::storage::storage_class::STORAGE_CLASS;
 use api_types::core::{
-    HostPathType, Node, NodeSelectorOperator, NodeSelectorTerm, PersistentVolume, PersistentVolumeClaim,
-    PersistentVolumeMode, PersistentVolumeReclaimPolicy, TaintEffect, TopologySelectorTerm,
+    HostPathType, Node, NodeSelectorOperator, NodeSelectorTerm, PersistentVolume,
+    PersistentVolumeClaim, PersistentVolumeMode, PersistentVolumeReclaimPolicy, TaintEffect,
+    TopologySelectorTerm,
 };
 use api_types::storage::{StorageClass, VolumeBindingMode};
 use api_types::{View as _, fill, time, typed};
@@ -50,7 +51,8 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let Some((claim, class)) = order(view, key) else { return Plan::default() };
     let failure = |why: &str| {
-        let message = format!("failed to provision volume with StorageClass {:?}: {why}", class.meta.name);
+        let message =
+            format!("failed to provision volume with StorageClass {:?}: {why}", class.meta.name);
         claim.warning("ProvisioningFailed", message)
     };
     if let Some(why) = unsupported(claim) {
@@ -59,7 +61,9 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let selected = claim.annotation(SELECTED_NODE);
     let node = match selected {
         Some(name) => view.find_named::<Node>(name),
-        None if class.volume_binding_mode() == Some(VolumeBindingMode::WaitForFirstConsumer) => return Plan::default(),
+        None if class.volume_binding_mode() == Some(VolumeBindingMode::WaitForFirstConsumer) => {
+            return Plan::default();
+        }
         None => choose_node(view, claim, class),
     };
     match (node, selected) {
@@ -100,36 +104,60 @@ fn volume_name(claim: Claim<'_>) -> String {
 fn unsupported(claim: Claim<'_>) -> Option<&'static str> {
     let spec = claim.spec();
     let checks = [
-        (spec.volume_mode() == Some(PersistentVolumeMode::Block), "a directory is not a block device"),
+        (
+            spec.volume_mode() == Some(PersistentVolumeMode::Block),
+            "a directory is not a block device",
+        ),
         (spec.selector().is_present(), "a claim with a selector binds to existing volumes only"),
-        (spec.data_source().is_present() || spec.data_source_ref().is_present(), "data sources are not supported"),
-        (!spec.volume_attributes_class_name().is_empty(), "VolumeAttributesClasses are not supported"),
+        (
+            spec.data_source().is_present() || spec.data_source_ref().is_present(),
+            "data sources are not supported",
+        ),
+        (
+            !spec.volume_attributes_class_name().is_empty(),
+            "VolumeAttributesClasses are not supported",
+        ),
     ];
     checks.into_iter().find_map(|(applies, why)| applies.then_some(why))
 }
 
 /// A node for a claim with immediate binding.
-fn choose_node<'a>(view: &'a View, claim: Claim<'_>, class: Object<'_, StorageClass>) -> Option<Object<'a, Node>> {
+fn choose_node<'a>(
+    view: &'a View,
+    claim: Claim<'_>,
+    class: Object<'_, StorageClass>,
+) -> Option<Object<'a, Node>> {
     let topologies = class.allowed_topologies();
     let is_in = |node: &Node, topology: &TopologySelectorTerm| {
-        let (labels, mut terms) = (node.metadata().labels(), topology.match_label_expressions().iter());
+        let (labels, mut terms) =
+            (node.metadata().labels(), topology.match_label_expressions().iter());
         terms.all(|term| labels.get(term.key()).is_some_and(|value| term.values().contains(value)))
     };
     let usable = view.all::<Node>("").filter(|(_, node)| {
         node.status().conditions().is_true("Ready")
-            && node.spec().taints().iter().all(|taint| taint.effect() == Some(TaintEffect::PreferNoSchedule))
+            && node
+                .spec()
+                .taints()
+                .iter()
+                .all(|taint| taint.effect() == Some(TaintEffect::PreferNoSchedule))
             && (topologies.is_empty() || topologies.iter().any(|topology| is_in(node, topology)))
     });
     view.find(matching::spread(claim, &usable.map(|(key, _)| key).collect::<Vec<_>>())?)
 }
 
-fn volume(claim: Claim<'_>, class: Object<'_, StorageClass>, node: Object<'_, Node>) -> PersistentVolume {
+fn volume(
+    claim: Claim<'_>,
+    class: Object<'_, StorageClass>,
+    node: Object<'_, Node>,
+) -> PersistentVolume {
     const HOSTNAME: &str = "kubernetes.io/hostname";
     let name = volume_name(claim);
     let folder = node.annotation(NODE_FOLDER).unwrap_or(DEFAULT_FOLDER).trim_end_matches('/');
     let operator = NodeSelectorOperator::In;
     let term = match node.meta.labels.get(HOSTNAME) {
-        Some(host) => typed!(NodeSelectorTerm { match_expressions: [{ key: HOSTNAME, operator, values: [host] }] }),
+        Some(host) => {
+            typed!(NodeSelectorTerm { match_expressions: [{ key: HOSTNAME, operator, values: [host] }] })
+        }
         None => {
             typed!(NodeSelectorTerm { match_fields: [{ key: "metadata.name", operator, values: [node.meta.name] }] })
         }
@@ -161,7 +189,8 @@ fn volume(claim: Claim<'_>, class: Object<'_, StorageClass>, node: Object<'_, No
 
 /// The claims that a pod's node has set up. A pod may fail before that.
 pub(super) fn mounted_claims(pod: &Pod) -> impl Iterator<Item = Key> {
-    let claims = pod.claims.iter().filter(|_| matches!(pod.phase, Phase::Running | Phase::Succeeded));
+    let claims =
+        pod.claims.iter().filter(|_| matches!(pod.phase, Phase::Running | Phase::Succeeded));
     claims.flat_map(|claims| &claims.mounted).map(|name| Key::new(&pod.meta.namespace, name))
 }
 
@@ -171,10 +200,14 @@ pub(super) fn mark_mounted(view: &View, volume: Volume<'_>) -> Option<Intent> {
         return None;
     }
     let key = claim_key(&volume)?;
-    let is_bound = view.find::<PersistentVolumeClaim>(&key)?.spec().volume_name() == volume.meta.name;
-    let mut mounted = view.pods_by(Index::PodsOfVolumeClaim(key.clone())).flat_map(|pod| mounted_claims(pod));
+    let is_bound =
+        view.find::<PersistentVolumeClaim>(&key)?.spec().volume_name() == volume.meta.name;
+    let mut mounted =
+        view.pods_by(Index::PodsOfVolumeClaim(key.clone())).flat_map(|pod| mounted_claims(pod));
     let is_mounted = is_bound && mounted.any(|claim| claim == key);
-    is_mounted.then(|| volume.patch(typed!(PersistentVolume { metadata: { annotations: { MOUNTED => "true" } } })))
+    is_mounted.then(|| {
+        volume.patch(typed!(PersistentVolume { metadata: { annotations: { MOUNTED => "true" } } }))
+    })
 }
 
 /// Deletes a released volume, then its folder. The deletion comes first: it fails if a user has changed the policy meanwhile.
@@ -203,7 +236,11 @@ pub(super) fn keep_restored(view: &View, volume: Volume<'_>) -> Option<Intent> {
     let annotation = format!("{RELEASED}{folder}");
     let node = if borrowed.is_some() {
         // Such a volume need not name its node.
-        view.find(view.all::<Node>("").find(|(_, node)| node.metadata().annotations().contains_key(&annotation))?.0)?
+        view.find(
+            view.all::<Node>("")
+                .find(|(_, node)| node.metadata().annotations().contains_key(&annotation))?
+                .0,
+        )?
     } else {
         node_of(view, volume)?
     };
@@ -215,15 +252,22 @@ fn node_of<'a>(view: &'a View, volume: Volume<'_>) -> Option<Object<'a, Node>> {
 }
 
 fn mark_released(node: Object<'_, Node>, folder: &str, since: Option<String>) -> Intent {
-    let patch = typed!(Node { metadata: { annotations: { format!("{RELEASED}{folder}") => since } } });
-    Intent::Patch { target: Target::of(&NODE, "", &node.meta.name), at: None, patch: patch.into_json() }
+    let patch =
+        typed!(Node { metadata: { annotations: { format!("{RELEASED}{folder}") => since } } });
+    Intent::Patch {
+        target: Target::of(&NODE, "", &node.meta.name),
+        at: None,
+        patch: patch.into_json(),
+    }
 }
 
 /// Lets a deleted volume go whose folder stays: it is retained, or was not released by a claim.
 pub(super) fn abandon(volume: Volume<'_>) -> Option<Intent> {
-    let is_reclaimed = volume.spec().persistent_volume_reclaim_policy() == Some(PersistentVolumeReclaimPolicy::Delete)
+    let is_reclaimed = volume.spec().persistent_volume_reclaim_policy()
+        == Some(PersistentVolumeReclaimPolicy::Delete)
         && volume.annotation(PROVISIONED_BY) == Some(NAME)
         && !volume.spec().claim_ref().uid().is_empty();
     let is_held = volume.meta.deleting && volume.meta.has_finalizer(FINALIZER);
-    (is_held && !is_reclaimed).then(|| Intent::remove_finalizer(volume.kind, volume.meta, FINALIZER))
+    (is_held && !is_reclaimed)
+        .then(|| Intent::remove_finalizer(volume.kind, volume.meta, FINALIZER))
 }

@@ -76,15 +76,21 @@ pub(super) fn reserved<'a>(view: &'a View, claim: Claim<'_>) -> Option<Volume<'a
 
 /// The unclaimed volume that wastes least: the smallest of those with the fewest access modes.
 pub(super) fn best_unclaimed<'a>(view: &'a View, claim: Claim<'_>) -> Option<Volume<'a>> {
-    let selector =
-        claim.spec().selector().present().map(|selector| Selector::from_object(selector.json())).unwrap_or_default();
+    let selector = claim
+        .spec()
+        .selector()
+        .present()
+        .map(|selector| Selector::from_object(selector.json()))
+        .unwrap_or_default();
     let mut fitting: Vec<Volume<'a>> = view
         .find_by(Index::UnclaimedVolumes(claim.class_name().to_owned()))
         .filter(|volume: &Volume<'_>| {
-            selector.matches(|label| volume.meta.labels.get(label)) && mismatch(*volume, claim).is_none()
+            selector.matches(|label| volume.meta.labels.get(label))
+                && mismatch(*volume, claim).is_none()
         })
         .collect();
-    let waste = |volume: &Volume<'_>| (volume.spec().access_modes().len(), size(volume.spec().capacity()));
+    let waste =
+        |volume: &Volume<'_>| (volume.spec().access_modes().len(), size(volume.spec().capacity()));
     let least = fitting.iter().map(waste).min()?;
     fitting.retain(|volume| waste(volume) == least);
     spread(claim, &fitting)
@@ -92,6 +98,10 @@ pub(super) fn best_unclaimed<'a>(view: &'a View, claim: Claim<'_>) -> Option<Vol
 
 /// One of several equally good choices, by the claim's UID: claims that arrive together do not all ask for the same.
 pub(super) fn spread<T: Copy>(claim: Claim<'_>, choices: &[T]) -> Option<T> {
-    let hash = claim.meta.uid.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
+    let hash = claim
+        .meta
+        .uid
+        .bytes()
+        .fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
     Some(choices[hash.checked_rem(choices.len())?])
 }

@@ -46,14 +46,20 @@ fn advance(view: &View, volume: Volume<'_>, now: &Now) -> Plan {
         return enter(volume, Available, None, now);
     }
     let claim = claim_key(&volume).and_then(|claim| view.find::<PersistentVolumeClaim>(&claim));
-    let Some(claim) = claim.filter(|claim| claim.meta.uid == uid) else { return reclaim(view, volume, now) };
+    let Some(claim) = claim.filter(|claim| claim.meta.uid == uid) else {
+        return reclaim(view, volume, now);
+    };
     let is_deletable = volume.spec().persistent_volume_reclaim_policy() == Some(Delete);
     match claim.spec().volume_name() {
-        "" if !matching::is_same_mode(volume, claim) => Plan::report_once(now, other_mode(volume, claim)),
+        "" if !matching::is_same_mode(volume, claim) => {
+            Plan::report_once(now, other_mode(volume, claim))
+        }
         "" => Plan::default(),
         name if name == volume.meta.name => enter(volume, Bound, None, now),
         // The claim got another volume first.
-        _ if volume.annotation(PROVISIONED_BY).is_some() && is_deletable => reclaim(view, volume, now),
+        _ if volume.annotation(PROVISIONED_BY).is_some() && is_deletable => {
+            reclaim(view, volume, now)
+        }
         _ if volume.annotation(BOUND_BY_CONTROLLER).is_some() => {
             let patch = typed!(PersistentVolume {
                 metadata: { annotations: { BOUND_BY_CONTROLLER => null } },
@@ -61,7 +67,11 @@ fn advance(view: &View, volume: Volume<'_>, now: &Now) -> Plan {
             });
             Plan::of([volume.patch(patch)])
         }
-        _ => Plan::of([volume.patch(typed!(PersistentVolume { spec: { claim_ref: { uid: null } } }))]),
+        _ => {
+            Plan::of(
+                [volume.patch(typed!(PersistentVolume { spec: { claim_ref: { uid: null } } }))],
+            )
+        }
     }
 }
 
@@ -85,25 +95,38 @@ fn reclaim(view: &View, volume: Volume<'_>, now: &Now) -> Plan {
         (Some(Delete), Some(local_path::NAME)) => local_path::delete(view, volume, now),
         (Some(Delete), None) if !volume.spec().csi().is_present() => {
             let name = &volume.meta.name;
-            let why =
-                format!("error getting deleter volume plugin for volume {name:?}: no deletable volume plugin matched");
+            let why = format!(
+                "error getting deleter volume plugin for volume {name:?}: no deletable volume plugin matched"
+            );
             enter(volume, Failed, Some(("VolumeFailedDelete", &why)), now)
         }
-        (Some(Recycle), _) => {
-            enter(volume, Failed, Some(("VolumeFailedRecycle", "No recycler plugin found for the volume!")), now)
-        }
+        (Some(Recycle), _) => enter(
+            volume,
+            Failed,
+            Some(("VolumeFailedRecycle", "No recycler plugin found for the volume!")),
+            now,
+        ),
         // It is retained, or an external provisioner deletes it.
         _ => Plan::default(),
     }
 }
 
 /// Moves a volume into a phase; `failure` is the reason and the message for the phase Failed.
-fn enter(volume: Volume<'_>, phase: PersistentVolumePhase, failure: Option<(&'static str, &str)>, now: &Now) -> Plan {
+fn enter(
+    volume: Volume<'_>,
+    phase: PersistentVolumePhase,
+    failure: Option<(&'static str, &str)>,
+    now: &Now,
+) -> Plan {
     if volume.status().phase() == Some(phase) {
         return Plan::default();
     }
     let message = failure.map(|(_, message)| message);
-    let status = typed!(PersistentVolumeStatus { phase, message, last_phase_transition_time: Time::at(now.wall_us) });
+    let status = typed!(PersistentVolumeStatus {
+        phase,
+        message,
+        last_phase_transition_time: Time::at(now.wall_us)
+    });
     let mut plan = Plan::of([volume.patch_status(status)]);
     plan.intents.extend(failure.map(|(reason, message)| volume.warning(reason, message)));
     plan

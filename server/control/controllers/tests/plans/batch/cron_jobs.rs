@@ -34,7 +34,8 @@ fn job(time: &str, end: Option<&str>) -> (String, Value) {
     let owner = json!({"apiVersion": "batch/v1", "kind": "CronJob", "name": "c", "uid": "c", "controller": true});
     let annotations = json!({"batch.kubernetes.io/cronjob-scheduled-timestamp": time});
     let name = name(time);
-    let conditions: Vec<Value> = end.iter().map(|kind| json!({"type": kind, "status": "True"})).collect();
+    let conditions: Vec<Value> =
+        end.iter().map(|kind| json!({"type": kind, "status": "True"})).collect();
     let completed = end.filter(|kind| *kind == "Complete").map(|_| time);
     let job = json!({
         "metadata": {"name": name, "namespace": "n", "uid": name, "annotations": annotations, "ownerReferences": [owner]},
@@ -60,7 +61,9 @@ fn shown(plan: &Plan) -> Vec<String> {
                 .map(str::to_owned)
         }
         Intent::Delete { target, .. } => Some(format!("{} deleted", target.name)),
-        Intent::Event { reason, .. } if !reason.starts_with("Successful") => Some((*reason).to_owned()),
+        Intent::Event { reason, .. } if !reason.starts_with("Successful") => {
+            Some((*reason).to_owned())
+        }
         _ => None,
     };
     plan.intents.iter().filter_map(shown).collect()
@@ -87,15 +90,45 @@ fn job_is_created_at_the_scheduled_time() {
     };
     let (none, never) = (|| json!({}), || json!(null));
     check(none(), never(), "2026-01-05T10:29:59Z", &[], "2026-01-05T10:30:00Z");
-    check(none(), never(), "2026-01-05T10:30:00Z", &["2026-01-05T10:30:00Z"], "2026-01-05T11:00:00Z");
+    check(
+        none(),
+        never(),
+        "2026-01-05T10:30:00Z",
+        &["2026-01-05T10:30:00Z"],
+        "2026-01-05T11:00:00Z",
+    );
     // The last one of several missed times.
-    check(none(), never(), "2026-01-05T12:10:00Z", &["2026-01-05T12:00:00Z"], "2026-01-05T12:30:00Z");
-    check(none(), json!("2026-01-05T12:00:00Z"), "2026-01-05T12:10:00Z", &[], "2026-01-05T12:30:00Z");
+    check(
+        none(),
+        never(),
+        "2026-01-05T12:10:00Z",
+        &["2026-01-05T12:00:00Z"],
+        "2026-01-05T12:30:00Z",
+    );
+    check(
+        none(),
+        json!("2026-01-05T12:00:00Z"),
+        "2026-01-05T12:10:00Z",
+        &[],
+        "2026-01-05T12:30:00Z",
+    );
     check(json!({"suspend": true}), never(), "2026-01-05T12:10:00Z", &[], "");
     let berlin = json!({"schedule": "0 12 * * *", "timeZone": "Europe/Berlin"});
-    check(berlin, never(), "2026-01-05T11:00:00Z", &["2026-01-05T12:00:00+01:00"], "2026-01-06T11:00:00Z");
+    check(
+        berlin,
+        never(),
+        "2026-01-05T11:00:00Z",
+        &["2026-01-05T12:00:00+01:00"],
+        "2026-01-06T11:00:00Z",
+    );
     let mondays = json!({"schedule": "0,20 12 * * MON"});
-    check(mondays, never(), "2026-01-11T00:00:00Z", &["2026-01-05T12:20:00Z"], "2026-01-12T12:00:00Z");
+    check(
+        mondays,
+        never(),
+        "2026-01-11T00:00:00Z",
+        &["2026-01-05T12:20:00Z"],
+        "2026-01-12T12:00:00Z",
+    );
     check(
         json!({"schedule": "@every 7m"}),
         never(),
@@ -105,21 +138,43 @@ fn job_is_created_at_the_scheduled_time() {
     );
     // Missed deadlines are reported.
     let deadline = |seconds: i64| json!({"startingDeadlineSeconds": seconds});
-    check(deadline(600), never(), "2026-01-05T12:10:00Z", &["2026-01-05T12:00:00Z"], "2026-01-05T12:30:00Z");
-    check(deadline(599), never(), "2026-01-05T12:10:00Z", &["MissSchedule"], "2026-01-05T12:30:00Z");
+    check(
+        deadline(600),
+        never(),
+        "2026-01-05T12:10:00Z",
+        &["2026-01-05T12:00:00Z"],
+        "2026-01-05T12:30:00Z",
+    );
+    check(
+        deadline(599),
+        never(),
+        "2026-01-05T12:10:00Z",
+        &["MissSchedule"],
+        "2026-01-05T12:30:00Z",
+    );
     let many = &["TooManyMissedTimes", "2026-01-12T10:00:00Z"];
     check(none(), never(), "2026-01-12T10:00:00Z", many, "2026-01-12T10:30:00Z");
-    check(json!({"schedule": "0 0 31 2 *"}), never(), "2026-01-12T10:00:00Z", &["InvalidSchedule"], "");
+    check(
+        json!({"schedule": "0 0 31 2 *"}),
+        never(),
+        "2026-01-12T10:00:00Z",
+        &["InvalidSchedule"],
+        "",
+    );
 }
 
 #[test]
 fn job_has_the_name_of_its_scheduled_time() {
     let plan = planned(&[cron_job(json!({}), json!({}))], "2026-01-05T10:30:01Z", None);
-    let [Intent::Create { target, object }, Intent::Event { message, .. }] = &plan.intents[..] else {
+    let [Intent::Create { target, object }, Intent::Event { message, .. }] = &plan.intents[..]
+    else {
         panic!("{plan:?}")
     };
     assert_eq!((&*target.name, &**message), ("c-29460150", "Created job c-29460150"));
-    assert_eq!((&object["metadata"]["labels"], &object["spec"]), (&json!({"a": "b"}), &json!({"completions": 1})));
+    assert_eq!(
+        (&object["metadata"]["labels"], &object["spec"]),
+        (&json!({"a": "b"}), &json!({"completions": 1}))
+    );
     assert_eq!(object["metadata"]["ownerReferences"][0]["uid"], "c");
 }
 
@@ -128,7 +183,10 @@ fn job_is_recognised_by_its_scheduled_time() {
     let (time, at) = ("2026-01-05T10:30:00Z", "2026-01-05T10:30:05Z");
     let plan = planned(&[cron_job(json!({}), json!({})), job(time, None)], at, None);
     let written = status(&plan);
-    assert_eq!((&written["lastScheduleTime"], &written["active"][0]["name"]), (&json!(time), &json!(name(time))));
+    assert_eq!(
+        (&written["lastScheduleTime"], &written["active"][0]["name"]),
+        (&json!(time), &json!(name(time)))
+    );
     assert_eq!(shown(&plan), [""; 0]);
     // A Job that finished before its creation was recorded is not created again.
     let plan = planned(&[cron_job(json!({}), json!({})), job(time, Some("Complete"))], at, None);
@@ -147,15 +205,29 @@ fn finished_jobs_are_recorded_then_deleted() {
     let times = ["2026-01-05T10:30:00Z", "2026-01-05T11:00:00Z", "2026-01-05T11:30:00Z"];
     let at = "2026-01-05T11:40:00Z";
     let limits = || json!({"successfulJobsHistoryLimit": 1, "failedJobsHistoryLimit": 0});
-    let jobs = [job(times[0], Some("Complete")), job(times[1], Some("Failed")), job(times[2], Some("Complete"))];
+    let jobs = [
+        job(times[0], Some("Complete")),
+        job(times[1], Some("Failed")),
+        job(times[2], Some("Complete")),
+    ];
     let active = json!({"uid": name(times[2]), "name": name(times[2])});
     let with = |status: Value| [vec![cron_job(limits(), status)], jobs.to_vec()].concat();
     let plan = planned(&with(json!({"lastScheduleTime": times[2], "active": [active]})), at, None);
     assert_eq!(shown(&plan), ["SawCompletedJob"]);
     assert_eq!(status(&plan), json!({"active": null, "lastSuccessfulTime": times[2]}));
-    let plan = planned(&with(json!({"lastScheduleTime": times[2], "lastSuccessfulTime": times[2]})), at, None);
-    assert_eq!(shown(&plan), [format!("{} deleted", name(times[0])), format!("{} deleted", name(times[1]))]);
-    let gone = cron_job(json!({}), json!({"lastScheduleTime": times[2], "active": [{"uid": "x", "name": "x"}]}));
+    let plan = planned(
+        &with(json!({"lastScheduleTime": times[2], "lastSuccessfulTime": times[2]})),
+        at,
+        None,
+    );
+    assert_eq!(
+        shown(&plan),
+        [format!("{} deleted", name(times[0])), format!("{} deleted", name(times[1]))]
+    );
+    let gone = cron_job(
+        json!({}),
+        json!({"lastScheduleTime": times[2], "active": [{"uid": "x", "name": "x"}]}),
+    );
     assert_eq!(shown(&planned(&[gone], at, None)), ["MissingJob"]);
 }
 
@@ -172,7 +244,10 @@ fn concurrency_policy_applies_to_active_jobs() {
     let forbidden = planned(&objects("Forbid"), time, None);
     assert_eq!(shown(&forbidden), ["JobAlreadyActive"]);
     assert!(planned(&objects("Forbid"), time, Some(&forbidden)).intents.is_empty());
-    assert_eq!(shown(&planned(&objects("Forbid"), "2026-01-05T11:30:00Z", Some(&forbidden))), ["JobAlreadyActive"]);
+    assert_eq!(
+        shown(&planned(&objects("Forbid"), "2026-01-05T11:30:00Z", Some(&forbidden))),
+        ["JobAlreadyActive"]
+    );
     let replaced = planned(&objects("Replace"), time, None);
     assert_eq!(
         (shown(&replaced), status(&replaced)),
@@ -184,7 +259,8 @@ fn concurrency_policy_applies_to_active_jobs() {
 fn finished_job_is_deleted_after_its_ttl() {
     let mut ended = job("2026-01-05T10:30:00Z", None);
     ended.1["spec"] = json!({"ttlSecondsAfterFinished": 60});
-    let end = json!({"type": "Failed", "status": "True", "lastTransitionTime": "2026-01-05T10:31:00Z"});
+    let end =
+        json!({"type": "Failed", "status": "True", "lastTransitionTime": "2026-01-05T10:31:00Z"});
     let look = |job: &(String, Value), at: &str| {
         let now = Now { wall_us: time::parse(at).unwrap(), ..Now::default() };
         let key = Key::new("n", name("2026-01-05T10:30:00Z"));

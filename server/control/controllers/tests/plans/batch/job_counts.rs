@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api_json::{Value, json};
-use raft_state::{Action, Command, CommandId, Expect, ObjectCommand, Payload, SequencedCommand, State};
+use raft_state::{
+    Action, Command, CommandId, Expect, ObjectCommand, Payload, SequencedCommand, State,
+};
 use server_controllers::controllers::ALL;
 use server_controllers::{Intent, Key, Now, Observation, Target, View};
 use tests_solo::TestKeyring;
@@ -52,8 +54,7 @@ impl World {
             succeeded: BTreeSet::new(),
             failed: BTreeSet::new(),
         };
-        let template =
-            json!({"metadata": {"labels": {"job": "j"}}, "spec": {"restartPolicy": "Never", "containers": []}});
+        let template = json!({"metadata": {"labels": {"job": "j"}}, "spec": {"restartPolicy": "Never", "containers": []}});
         let spec = json!({
             "parallelism": 3, "completions": COMPLETIONS, "completionMode": mode, "backoffLimit": 1000, "suspend": false,
             "selector": {"matchLabels": {"job": "j"}}, "template": template,
@@ -74,7 +75,8 @@ impl World {
             Action::Put(Payload::Object { json: json.into(), splice_at })
         });
         let key = format!("/registry/{key}").into();
-        let command = Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action });
+        let command =
+            Command::Object(ObjectCommand { key, epoch: None, expect: Expect::Any, action });
         let id = CommandId { boot: 1, sequence: self.sequence };
         self.state.apply(&[SequencedCommand { id, low_water: self.sequence - 1, command }]);
     }
@@ -94,7 +96,8 @@ impl World {
 
     /// Stores a pod, or deletes it if it is terminating, terminated and without finalizers.
     fn write(&mut self, name: &str, pod: &Value) {
-        let has_ended = ["Succeeded", "Failed"].iter().any(|phase| pod["status"]["phase"] == *phase);
+        let has_ended =
+            ["Succeeded", "Failed"].iter().any(|phase| pod["status"]["phase"] == *phase);
         let is_free = pod["metadata"]["finalizers"].as_array().is_none_or(Vec::is_empty);
         let is_gone = pod["metadata"]["deletionTimestamp"].is_string() && has_ended && is_free;
         self.put(&format!("{PODS}{name}"), (!is_gone).then_some(pod));
@@ -102,13 +105,18 @@ impl World {
 
     /// A random pod terminates, or a user deletes it.
     fn change_pod(&mut self) {
-        let running: Vec<(String, Value)> =
-            self.pods().into_iter().filter(|(_, pod)| pod["status"]["phase"] == "Running").collect();
+        let running: Vec<(String, Value)> = self
+            .pods()
+            .into_iter()
+            .filter(|(_, pod)| pod["status"]["phase"] == "Running")
+            .collect();
         if running.is_empty() {
             return;
         }
         let (name, mut pod) = running[self.random.below(running.len())].clone();
-        let is_tracked = pod["metadata"]["finalizers"].as_array().is_some_and(|all| all.contains(&json!(TRACKING)));
+        let is_tracked = pod["metadata"]["finalizers"]
+            .as_array()
+            .is_some_and(|all| all.contains(&json!(TRACKING)));
         let is_going = pod["metadata"]["deletionTimestamp"].is_string();
         match self.random.below(4) {
             0 => pod["metadata"]["deletionTimestamp"] = "2027-01-15T08:00:00Z".into(),
@@ -116,7 +124,11 @@ impl World {
             // A stopped pod has not finished its work.
             _ => pod["status"]["phase"] = if is_going { "Failed" } else { "Succeeded" }.into(),
         }
-        let outcome = if pod["status"]["phase"] == "Succeeded" { &mut self.succeeded } else { &mut self.failed };
+        let outcome = if pod["status"]["phase"] == "Succeeded" {
+            &mut self.succeeded
+        } else {
+            &mut self.failed
+        };
         if is_tracked && !is_going {
             outcome.insert(name.clone());
         }
@@ -142,7 +154,8 @@ impl World {
         let controller = ALL.iter().find(|one| one.name == "job-controller").unwrap();
         let view = View::new(&self.state.snapshot(), String::new());
         let us = self.seconds * 1_000_000;
-        let now = Now { wall_us: us, steady_us: us, last: self.observation.take(), ..Now::default() };
+        let now =
+            Now { wall_us: us, steady_us: us, last: self.observation.take(), ..Now::default() };
         let plan = (controller.reconcile)(&view, &Key::new("n", "j"), &now);
         let is_lost = self.random.below(5) == 0;
         self.observation = plan.observation.filter(|_| !is_lost);
@@ -168,8 +181,11 @@ impl World {
             Intent::Patch { target, at, patch } => self.patch(&target, at, &patch),
             Intent::PatchStatus { target, at, patch } => self.patch(&target, at, &patch),
             Intent::Delete { target, .. } => {
-                let Some((mut pod, _)) = self.get(&format!("{PODS}{}", target.name)) else { return };
-                let is_tracked = !pod["metadata"]["finalizers"].as_array().is_none_or(Vec::is_empty);
+                let Some((mut pod, _)) = self.get(&format!("{PODS}{}", target.name)) else {
+                    return;
+                };
+                let is_tracked =
+                    !pod["metadata"]["finalizers"].as_array().is_none_or(Vec::is_empty);
                 assert!(!is_tracked, "{} is deleted before it is counted", target.name);
                 pod["metadata"]["deletionTimestamp"] = "2027-01-15T08:00:00Z".into();
                 self.write(&target.name, &pod);
@@ -180,16 +196,29 @@ impl World {
     }
 
     fn patch(&mut self, target: &Target, at: Option<u64>, patch: &Value) {
-        let key = if target.plural == "jobs" { JOB.to_owned() } else { format!("{PODS}{}", target.name) };
-        let Some((mut object, revision)) = self.get(&key).filter(|(_, revision)| at == Some(*revision)) else { return };
+        let key =
+            if target.plural == "jobs" { JOB.to_owned() } else { format!("{PODS}{}", target.name) };
+        let Some((mut object, revision)) =
+            self.get(&key).filter(|(_, revision)| at == Some(*revision))
+        else {
+            return;
+        };
         assert!(revision > 0);
         json_patch(&mut object, patch);
-        if target.plural == "jobs" { self.put(&key, Some(&object)) } else { self.write(&target.name, &object) }
+        if target.plural == "jobs" {
+            self.put(&key, Some(&object))
+        } else {
+            self.write(&target.name, &object)
+        }
     }
 
     fn has_ended(&self) -> bool {
         let (job, _) = self.get(JOB).unwrap();
-        job["status"]["conditions"].as_array().into_iter().flatten().any(|condition| condition["type"] == "Complete")
+        job["status"]["conditions"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .any(|condition| condition["type"] == "Complete")
     }
 }
 
@@ -243,8 +272,10 @@ fn each_pod_is_counted_once_when_leaders_fail() {
     for seed in 0..60 {
         let world = run(seed, "NonIndexed");
         let (job, _) = world.get(JOB).unwrap();
-        let counted = [&job["status"]["succeeded"], &job["status"]["failed"]].map(|count| count.as_u64().unwrap_or(0));
-        let ended = [&world.succeeded, &world.failed].map(|pods| u64::try_from(pods.len()).unwrap());
+        let counted = [&job["status"]["succeeded"], &job["status"]["failed"]]
+            .map(|count| count.as_u64().unwrap_or(0));
+        let ended =
+            [&world.succeeded, &world.failed].map(|pods| u64::try_from(pods.len()).unwrap());
         assert_eq!(counted, ended, "seed {seed}: {job:#}");
         assert!(world.succeeded.len() >= COMPLETIONS, "seed {seed}");
     }

@@ -40,14 +40,17 @@ fn pod(words: &str) -> (String, Value) {
             "counted" => metadata["finalizers"] = json!([]),
             "orphan" => metadata["ownerReferences"] = json!([]),
             _ if word.starts_with('#') => {
-                metadata["annotations"]["batch.kubernetes.io/job-completion-index"] = word[1..].into()
+                metadata["annotations"]["batch.kubernetes.io/job-completion-index"] =
+                    word[1..].into()
             }
             _ if word.starts_with('^') => {
-                metadata["annotations"]["batch.kubernetes.io/job-index-failure-count"] = word[1..].into()
+                metadata["annotations"]["batch.kubernetes.io/job-index-failure-count"] =
+                    word[1..].into()
             }
             _ if word.starts_with('=') => {
                 let end = json!({"exitCode": word[1..].parse::<i64>().unwrap(), "finishedAt": "2027-01-15T08:00:00Z"});
-                pod["status"]["containerStatuses"] = json!([{"name": "c", "state": {"terminated": end}}]);
+                pod["status"]["containerStatuses"] =
+                    json!([{"name": "c", "state": {"terminated": end}}]);
             }
             phase => pod["status"]["phase"] = phase.into(),
         }
@@ -68,12 +71,16 @@ fn planned(job: (String, Value), pods: &[&str]) -> Plan {
 fn shown(plan: &Plan) -> Vec<String> {
     let shown = |intent: &Intent| match intent {
         Intent::Create { object, .. } => {
-            let index = object["metadata"]["annotations"]["batch.kubernetes.io/job-completion-index"].as_str();
+            let index =
+                object["metadata"]["annotations"]["batch.kubernetes.io/job-completion-index"]
+                    .as_str();
             Some(index.map_or_else(|| "new".to_owned(), |index| format!("new #{index}")))
         }
         Intent::Delete { target, .. } => Some(format!("{} deleted", target.name)),
         Intent::Patch { target, patch, .. } => Some(match &patch["metadata"] {
-            metadata if metadata["ownerReferences"].is_null() => format!("{} untracked", target.name),
+            metadata if metadata["ownerReferences"].is_null() => {
+                format!("{} untracked", target.name)
+            }
             metadata => format!(
                 "{} has {}, {}",
                 target.name,
@@ -128,19 +135,28 @@ fn job_creates_and_deletes_pods_by_its_parallelism() {
 
 #[test]
 fn indexed_job_creates_a_pod_per_index() {
-    let indexed = |status| job(json!({"completionMode": "Indexed", "completions": 5, "parallelism": 3}), status);
+    let indexed = |status| {
+        job(json!({"completionMode": "Indexed", "completions": 5, "parallelism": 3}), status)
+    };
     let check = |status: Value, pods: &[&str], expected: &[&str]| {
         assert_eq!(shown(&planned(indexed(status), pods)), expected, "{pods:?}");
     };
     check(json!({}), &[], &["new #0", "new #1", "new #2"]);
     check(json!({"succeeded": 2, "completedIndexes": "0,3"}), &["a #1"], &["new #2", "new #4"]);
     // Duplicate, missing and invalid indexes.
-    check(json!({}), &["a #0", "b #0 Pending", "c", "d #5"], &["d untracked", "c untracked", "b untracked"]);
+    check(
+        json!({}),
+        &["a #0", "b #0 Pending", "c", "d #5"],
+        &["d untracked", "c untracked", "b untracked"],
+    );
     let made = planned(indexed(json!({})), &["a #0", "b #1"]);
     let Some(Intent::Create { object, .. }) = made.intents.first() else { panic!("{made:?}") };
     let (metadata, spec) = (&object["metadata"], &object["spec"]);
     assert_eq!([&metadata["generateName"], &spec["hostname"]], ["j-2-", "j-2"]);
-    assert_eq!(metadata["labels"], json!({"job": "j", "batch.kubernetes.io/job-completion-index": "2"}));
+    assert_eq!(
+        metadata["labels"],
+        json!({"job": "j", "batch.kubernetes.io/job-completion-index": "2"})
+    );
     assert_eq!(metadata["finalizers"], json!([TRACKING]));
     let path = &spec["containers"][0]["env"][0]["valueFrom"]["fieldRef"]["fieldPath"];
     assert_eq!(path, "metadata.labels['batch.kubernetes.io/job-completion-index']");
@@ -149,17 +165,22 @@ fn indexed_job_creates_a_pod_per_index() {
 #[test]
 fn pod_is_recorded_then_untracked_then_counted() {
     let started = "2027-01-15T08:00:00Z";
-    let plan = planned(job(json!({}), json!({"startTime": started})), &["a Succeeded", "b Failed =1", "c"]);
+    let plan = planned(
+        job(json!({}), json!({"startTime": started})),
+        &["a Succeeded", "b Failed =1", "c"],
+    );
     let uncounted = json!({"succeeded": ["a"], "failed": ["b"]});
     assert_eq!(
         written(&plan),
         json!({"active": 1, "ready": 0, "terminating": 0, "uncountedTerminatedPods": uncounted})
     );
     assert_eq!(shown(&plan), [""; 0], "the replacement waits for the backoff");
-    let status =
-        json!({"startTime": started, "active": 1, "ready": 0, "terminating": 0, "uncountedTerminatedPods": uncounted});
+    let status = json!({"startTime": started, "active": 1, "ready": 0, "terminating": 0, "uncountedTerminatedPods": uncounted});
     let plan = planned(job(json!({}), status.clone()), &["a Succeeded", "b Failed =1", "c"]);
-    assert_eq!((written(&plan), shown(&plan)), (Value::Null, vec!["a untracked".to_owned(), "b untracked".to_owned()]));
+    assert_eq!(
+        (written(&plan), shown(&plan)),
+        (Value::Null, vec!["a untracked".to_owned(), "b untracked".to_owned()])
+    );
     // A deleted pod is counted too.
     let plan = planned(job(json!({}), status), &["a Succeeded counted", "c"]);
     let empty = json!({"succeeded": null, "failed": null});
@@ -169,28 +190,46 @@ fn pod_is_recorded_then_untracked_then_counted() {
 
 #[test]
 fn job_completes_when_its_pods_are_counted() {
-    let reached = condition("SuccessCriteriaMet", "CompletionsReached", "Reached expected number of succeeded pods");
+    let reached = condition(
+        "SuccessCriteriaMet",
+        "CompletionsReached",
+        "Reached expected number of succeeded pods",
+    );
     let plan = planned(job(json!({"completions": 1}), json!({})), &["a Succeeded"]);
-    assert_eq!((&written(&plan)["conditions"][0]["type"], shown(&plan).len()), (&json!("SuccessCriteriaMet"), 0));
+    assert_eq!(
+        (&written(&plan)["conditions"][0]["type"], shown(&plan).len()),
+        (&json!("SuccessCriteriaMet"), 0)
+    );
     let status = |uncounted| json!({"startTime": "2027-01-15T08:00:00Z", "conditions": [reached], "uncountedTerminatedPods": uncounted});
-    let plan = planned(job(json!({"completions": 1}), status(json!({"succeeded": ["a"]}))), &["a Succeeded"]);
+    let plan = planned(
+        job(json!({"completions": 1}), status(json!({"succeeded": ["a"]}))),
+        &["a Succeeded"],
+    );
     assert_eq!(shown(&plan), ["a untracked"]);
-    let plan = planned(job(json!({"completions": 1}), status(json!({"succeeded": ["a"]}))), &["a Succeeded counted"]);
+    let plan = planned(
+        job(json!({"completions": 1}), status(json!({"succeeded": ["a"]}))),
+        &["a Succeeded counted"],
+    );
     assert_eq!(shown(&plan), ["Completed: Job completed"]);
     let written = written(&plan);
-    assert_eq!((&written["succeeded"], &written["completionTime"]), (&json!(1), &json!("2027-01-15T08:00:00Z")));
+    assert_eq!(
+        (&written["succeeded"], &written["completionTime"]),
+        (&json!(1), &json!("2027-01-15T08:00:00Z"))
+    );
     assert_eq!(written["conditions"][1]["type"], "Complete");
     // It waits for terminating pods.
-    let plan = planned(job(json!({"completions": 1}), status(json!({}))), &["b terminating counted"]);
+    let plan =
+        planned(job(json!({"completions": 1}), status(json!({}))), &["b terminating counted"]);
     assert_eq!(shown(&plan), [""; 0]);
 }
 
 /// The last condition that a plan writes: type, reason and message.
 fn outcome(spec: Value, status: Value, pods: &[&str]) -> String {
     let written = written(&planned(job(spec, status), pods));
-    let last = written["conditions"].as_array().and_then(|all| all.last().cloned()).unwrap_or_default();
-    let [kind, reason, message] =
-        ["type", "reason", "message"].map(|field| last[field].as_str().unwrap_or_default().to_owned());
+    let last =
+        written["conditions"].as_array().and_then(|all| all.last().cloned()).unwrap_or_default();
+    let [kind, reason, message] = ["type", "reason", "message"]
+        .map(|field| last[field].as_str().unwrap_or_default().to_owned());
     format!("{kind} {reason} {message}").trim().to_owned()
 }
 
@@ -203,7 +242,12 @@ fn job_fails_with_the_reasons_of_kubernetes() {
     check(json!({"backoffLimit": 1}), json!({"failed": 1}), &["a Failed"], limit);
     check(json!({"backoffLimit": 2}), json!({"failed": 1}), &["a Failed"], "");
     check(json!({"backoffLimit": 0}), json!({}), &["a terminating"], limit);
-    check(json!({"backoffLimit": 0, "podReplacementPolicy": "Failed"}), json!({}), &["a terminating"], "");
+    check(
+        json!({"backoffLimit": 0, "podReplacementPolicy": "Failed"}),
+        json!({}),
+        &["a terminating"],
+        "",
+    );
     let deadline = "FailureTarget DeadlineExceeded Job was active longer than specified deadline";
     let started = || json!({"startTime": "2027-01-15T07:59:00Z"});
     check(json!({"activeDeadlineSeconds": 60}), started(), &["a"], deadline);
@@ -228,17 +272,20 @@ fn failed_job_deletes_its_pods() {
     assert_eq!((&status["active"], &status["terminating"]), (&Value::Null, &json!(1)));
     let message = "Job has reached the specified backoff limit";
     let failing = condition("FailureTarget", "BackoffLimitExceeded", message);
-    let status = json!({"conditions": [failing], "uncountedTerminatedPods": {"failed": ["a", "b"]}});
+    let status =
+        json!({"conditions": [failing], "uncountedTerminatedPods": {"failed": ["a", "b"]}});
     let plan = planned(job(json!({"backoffLimit": 0}), status), &["a Failed counted"]);
     assert_eq!(shown(&plan), [format!("BackoffLimitExceeded: {message}")]);
-    assert_eq!((&written(&plan)["failed"], &written(&plan)["completionTime"]), (&json!(2), &Value::Null));
+    assert_eq!(
+        (&written(&plan)["failed"], &written(&plan)["completionTime"]),
+        (&json!(2), &Value::Null)
+    );
 }
 
 #[test]
 fn backoff_limit_per_index_fails_single_indexes() {
     let spec = |more: Value| {
-        let mut spec =
-            json!({"completionMode": "Indexed", "backoffLimitPerIndex": 1, "backoffLimit": i32::MAX, "parallelism": 3});
+        let mut spec = json!({"completionMode": "Indexed", "backoffLimitPerIndex": 1, "backoffLimit": i32::MAX, "parallelism": 3});
         spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         spec
     };
@@ -253,15 +300,24 @@ fn backoff_limit_per_index_fails_single_indexes() {
         .collect();
     let plan = crate::plan("job-controller", &view(&objects), &Key::new("n", "j"), &now(10));
     let Some(Intent::Create { object, .. }) = plan.intents.first() else { panic!("{plan:?}") };
-    assert_eq!(object["metadata"]["annotations"]["batch.kubernetes.io/job-index-failure-count"], "1");
+    assert_eq!(
+        object["metadata"]["annotations"]["batch.kubernetes.io/job-index-failure-count"],
+        "1"
+    );
     // The second failure exceeds the limit.
     let plan = planned(job(spec(json!({})), json!({})), &["a #0 Failed =1 ^1", "b #1", "c #2"]);
     assert_eq!(written(&plan)["failedIndexes"], "0");
     assert_eq!(written(&plan)["uncountedTerminatedPods"], json!({"failed": ["a"]}));
     let failed = json!({"failedIndexes": "0", "completedIndexes": "1,2"});
-    assert_eq!(outcome(spec(json!({})), failed, &[]), "FailureTarget FailedIndexes Job has failed indexes");
+    assert_eq!(
+        outcome(spec(json!({})), failed, &[]),
+        "FailureTarget FailedIndexes Job has failed indexes"
+    );
     let most = "FailureTarget MaxFailedIndexesExceeded Job has exceeded the specified maximal number of failed indexes";
-    assert_eq!(outcome(spec(json!({"maxFailedIndexes": 0})), json!({"failedIndexes": "0"}), &["b #1"]), most);
+    assert_eq!(
+        outcome(spec(json!({"maxFailedIndexes": 0})), json!({"failedIndexes": "0"}), &["b #1"]),
+        most
+    );
     let rules = json!([{"action": "FailIndex", "onPodConditions": []}, {"action": "FailIndex", "onExitCodes": {"operator": "NotIn", "values": [1]}}]);
     let policy = spec(json!({"podFailurePolicy": {"rules": rules}}));
     let plan = planned(job(policy, json!({})), &["a #0 Failed =2", "b #1", "c #2 Failed =1"]);
@@ -273,7 +329,11 @@ fn success_policy_completes_a_job_early() {
     let check = |rule: Value, indexes: &str, expected: &str| {
         let policy = json!({"rules": [{"succeededIndexes": "4"}, rule]});
         let spec = json!({"completionMode": "Indexed", "completions": 5, "successPolicy": policy});
-        assert_eq!(outcome(spec, json!({"completedIndexes": indexes}), &["a #3"]), expected, "{rule} {indexes}");
+        assert_eq!(
+            outcome(spec, json!({"completedIndexes": indexes}), &["a #3"]),
+            expected,
+            "{rule} {indexes}"
+        );
     };
     let met = "SuccessCriteriaMet SuccessPolicy Matched rules at index 1";
     check(json!({"succeededIndexes": "0-2"}), "0-2", met);
@@ -296,10 +356,18 @@ fn suspended_job_has_no_pods_and_no_start_time() {
     let plan = planned(job(suspended(), started()), &["a counted"]);
     assert_eq!(shown(&plan), ["a deleted", "Suspended: Job suspended"]);
     let status = written(&plan);
-    assert_eq!((status.get("startTime"), status.get("active")), (Some(&Value::Null), Some(&Value::Null)));
+    assert_eq!(
+        (status.get("startTime"), status.get("active")),
+        (Some(&Value::Null), Some(&Value::Null))
+    );
     assert_eq!(status["conditions"][0]["reason"], "JobSuspended");
-    let plan =
-        planned(job(json!({}), json!({"conditions": [condition("Suspended", "JobSuspended", "Job suspended")]})), &[]);
+    let plan = planned(
+        job(
+            json!({}),
+            json!({"conditions": [condition("Suspended", "JobSuspended", "Job suspended")]}),
+        ),
+        &[],
+    );
     assert_eq!(shown(&plan), ["new", "new", "Resumed: Job resumed"]);
     assert_eq!(written(&plan)["startTime"], "2027-01-15T08:00:00Z");
     assert_eq!(written(&plan)["conditions"][0]["status"], "False");
@@ -308,7 +376,12 @@ fn suspended_job_has_no_pods_and_no_start_time() {
 #[test]
 fn job_adopts_orphans_and_releases_other_pods_first() {
     let check = |pod: (String, Value), expected: &[String]| {
-        let plan = plan("job-controller", &view(&[job(json!({}), json!({})), pod]), &Key::new("n", "j"), &now(0));
+        let plan = plan(
+            "job-controller",
+            &view(&[job(json!({}), json!({})), pod]),
+            &Key::new("n", "j"),
+            &now(0),
+        );
         assert_eq!(shown(&plan), expected);
     };
     check(pod("a orphan counted"), &[format!("a has 1, [{TRACKING:?}]")]);
@@ -321,8 +394,11 @@ fn job_adopts_orphans_and_releases_other_pods_first() {
 fn backoff_doubles_with_each_failure() {
     let key = Key::new("n", "j");
     let at = |seconds, last, status: Value, pods: &[&str]| {
-        let objects: Vec<(String, Value)> =
-            pods.iter().map(|words| pod(words)).chain([job(json!({"parallelism": 1}), status)]).collect();
+        let objects: Vec<(String, Value)> = pods
+            .iter()
+            .map(|words| pod(words))
+            .chain([job(json!({"parallelism": 1}), status)])
+            .collect();
         let now = Now { last, ..now(seconds) };
         let plan = plan("job-controller", &view(&objects), &key, &now);
         let made = shown(&plan).iter().any(|line| line == "new");

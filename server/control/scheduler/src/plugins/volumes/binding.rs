@@ -7,8 +7,8 @@ use std::time::Duration;
 use api_json::Value;
 use api_kinds::selector::Selector;
 use api_types::core::{
-    PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimPhase, PersistentVolumeMode, PersistentVolumePhase,
-    TopologySelectorLabelRequirement,
+    PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimPhase, PersistentVolumeMode,
+    PersistentVolumePhase, TopologySelectorLabelRequirement,
 };
 use api_types::storage::{CSIDriver, CSIStorageCapacity, StorageClass, VolumeBindingMode};
 use api_types::{Amount, View};
@@ -18,7 +18,8 @@ use super::{claims_of, is_about_own_claim, pre_bind};
 use crate::cache::{Cluster, Index, NodeInfo, Objects, Resource, claim_class, key_of};
 use crate::framework::score::Shape;
 use crate::framework::{
-    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Reservation, Scope, arguments,
+    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Reservation,
+    Scope, arguments,
 };
 use crate::model::{Node, NodeSelector, Pod, PodClass};
 
@@ -29,11 +30,14 @@ pub const PLUGIN: Registration = Registration {
     build,
 };
 
-const UNREACHABLE: Rejection = Rejection::unresolvable("node(s) didn't match PersistentVolume's node affinity");
-const NO_VOLUME: Rejection = Rejection::unresolvable("node(s) didn't find available persistent volumes to bind");
+const UNREACHABLE: Rejection =
+    Rejection::unresolvable("node(s) didn't match PersistentVolume's node affinity");
+const NO_VOLUME: Rejection =
+    Rejection::unresolvable("node(s) didn't find available persistent volumes to bind");
 const NO_SPACE: Rejection = Rejection::unresolvable("node(s) did not have enough free storage");
-const GONE: Rejection =
-    Rejection::unresolvable("node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)");
+const GONE: Rejection = Rejection::unresolvable(
+    "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)",
+);
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -45,7 +49,10 @@ struct Args {
 fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
     let args: Args = arguments(args)?;
     let timeout = Duration::from_secs(args.bind_timeout_seconds.unwrap_or(600).into());
-    Ok(Box::new(VolumeBinding { timeout, shape: args.shape.unwrap_or_else(Shape::least_allocated) }))
+    Ok(Box::new(VolumeBinding {
+        timeout,
+        shape: args.shape.unwrap_or_else(Shape::least_allocated),
+    }))
 }
 
 #[derive(Clone)]
@@ -67,7 +74,8 @@ impl Plugin for VolumeBinding {
                 ));
             } else if pre_bind::is_bound(claim) {
                 bound.push(objects.volume_of(claim).map(pre_bind::node_affinity));
-            } else if volume.is_empty() && class.volume_binding_mode() == Some(VolumeBindingMode::WaitForFirstConsumer)
+            } else if volume.is_empty()
+                && class.volume_binding_mode() == Some(VolumeBindingMode::WaitForFirstConsumer)
             {
                 delayed.push(DelayedClaim::new(claim, class, objects));
             } else {
@@ -118,9 +126,12 @@ struct DelayedClaim {
 impl DelayedClaim {
     fn new(claim: &PersistentVolumeClaim, class: &StorageClass, objects: &Objects) -> Self {
         let size = bytes(claim.spec().resources().requests().at("storage"));
-        let suitable = |index, accepts: fn(&PersistentVolume, &PersistentVolumeClaim) -> bool| -> Vec<Candidate> {
-            let volumes =
-                objects.by::<PersistentVolume>(index).filter(|one| is_compatible(one, claim) && accepts(one, claim));
+        let suitable = |index,
+                        accepts: fn(&PersistentVolume, &PersistentVolumeClaim) -> bool|
+         -> Vec<Candidate> {
+            let volumes = objects
+                .by::<PersistentVolume>(index)
+                .filter(|one| is_compatible(one, claim) && accepts(one, claim));
             let candidates = volumes.map(|volume| Candidate {
                 volume: volume.clone(),
                 node_affinity: pre_bind::node_affinity(volume),
@@ -135,7 +146,14 @@ impl DelayedClaim {
         }
         candidates.sort_by_key(|candidate| candidate.bytes);
         let capacities = capacities(class, size, objects);
-        Self { claim: claim.clone(), class: class.clone(), bytes: size, candidates, is_prebound, capacities }
+        Self {
+            claim: claim.clone(),
+            class: class.clone(),
+            bytes: size,
+            candidates,
+            is_prebound,
+            capacities,
+        }
     }
 
     /// Whether a volume can be provisioned for a node, and how much room the driver reports there.
@@ -144,13 +162,19 @@ impl DelayedClaim {
             node.label(expression.key()).is_some_and(|value| expression.values().contains(value))
         };
         let topologies = self.class.allowed_topologies();
-        let is_allowed =
-            topologies.is_empty() || topologies.iter().any(|term| term.match_label_expressions().iter().all(holds));
-        NO_VOLUME
-            .unless(is_allowed && !self.is_prebound && self.class.provisioner() != "kubernetes.io/no-provisioner")?;
-        NO_VOLUME.unless(pre_bind::selected_node(&self.claim).is_none_or(|selected| selected == node.name))?;
+        let is_allowed = topologies.is_empty()
+            || topologies.iter().any(|term| term.match_label_expressions().iter().all(holds));
+        NO_VOLUME.unless(
+            is_allowed
+                && !self.is_prebound
+                && self.class.provisioner() != "kubernetes.io/no-provisioner",
+        )?;
+        NO_VOLUME.unless(
+            pre_bind::selected_node(&self.claim).is_none_or(|selected| selected == node.name),
+        )?;
         let Some(capacities) = &self.capacities else { return Ok(None) };
-        let reachable = capacities.iter().filter(|(topology, _)| topology.matches_json(node.labels.json()));
+        let reachable =
+            capacities.iter().filter(|(topology, _)| topology.matches_json(node.labels.json()));
         reachable.map(|(_, room)| Some(*room)).max().ok_or(NO_SPACE)
     }
 }
@@ -165,8 +189,13 @@ fn is_compatible(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> bo
 fn is_available(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> bool {
     let (selector, labels) = (claim.spec().selector(), volume.metadata().labels());
     volume.status().phase() == Some(PersistentVolumePhase::Available)
-        && (!selector.is_present() || Selector::from_object(selector.json()).matches_json(labels.json()))
-        && claim.spec().access_modes().iter().all(|mode| volume.spec().access_modes().iter().any(|own| own == mode))
+        && (!selector.is_present()
+            || Selector::from_object(selector.json()).matches_json(labels.json()))
+        && claim
+            .spec()
+            .access_modes()
+            .iter()
+            .all(|mode| volume.spec().access_modes().iter().any(|own| own == mode))
 }
 
 fn capacities(class: &StorageClass, size: i64, objects: &Objects) -> Option<Vec<(Selector, i64)>> {
@@ -175,8 +204,9 @@ fn capacities(class: &StorageClass, size: i64, objects: &Objects) -> Option<Vec<
         let largest = report.maximum_volume_size().present().unwrap_or(report.capacity());
         report.storage_class_name() == class.metadata().name() && bytes(largest) >= size
     });
-    let rooms =
-        sufficient.map(|report| (Selector::from_object(report.node_topology().json()), bytes(report.capacity())));
+    let rooms = sufficient.map(|report| {
+        (Selector::from_object(report.node_topology().json()), bytes(report.capacity()))
+    });
     (driver.spec().storage_capacity() == Some(true)).then(|| rooms.collect())
 }
 
@@ -199,12 +229,18 @@ impl Claims {
     fn volume_matches(&self, node: &Node) -> Result<Vec<VolumeMatch<'_>>, Rejection> {
         let mut volume_matches: Vec<VolumeMatch<'_>> = Vec::new();
         for claim in &self.delayed {
-            let is_free = |volume| volume_matches.iter().all(|matched| matched.volume != Some(volume));
-            let matched =
-                match claim.candidates.iter().find(|one| one.node_affinity.matches(node) && is_free(&one.volume)) {
-                    Some(found) => VolumeMatch { claim, volume: Some(&found.volume), capacity: Some(found.bytes) },
-                    None => VolumeMatch { claim, volume: None, capacity: claim.provision(node)? },
-                };
+            let is_free =
+                |volume| volume_matches.iter().all(|matched| matched.volume != Some(volume));
+            let matched = match claim
+                .candidates
+                .iter()
+                .find(|one| one.node_affinity.matches(node) && is_free(&one.volume))
+            {
+                Some(found) => {
+                    VolumeMatch { claim, volume: Some(&found.volume), capacity: Some(found.bytes) }
+                }
+                None => VolumeMatch { claim, volume: None, capacity: claim.provision(node)? },
+            };
             volume_matches.push(matched);
         }
         Ok(volume_matches)
@@ -225,15 +261,18 @@ impl PluginState for Claims {
 
     fn score(&self, info: &NodeInfo, _: &Cluster) -> i64 {
         let volume_matches = self.volume_matches(&info.node).unwrap_or_default();
-        let scores =
-            volume_matches.iter().filter_map(|one| Some(self.plugin.shape.score(one.claim.bytes, one.capacity?)));
+        let scores = volume_matches
+            .iter()
+            .filter_map(|one| Some(self.plugin.shape.score(one.claim.bytes, one.capacity?)));
         scores.sum::<i64>() / volume_matches.len().max(1) as i64
     }
 
     fn reserve(&self, info: &NodeInfo, _: &Cluster) -> Vec<Reservation> {
         let volume_matches = self.volume_matches(&info.node).unwrap_or_default().into_iter();
         volume_matches
-            .map(|one| pre_bind::reserve(&one.claim.claim, one.volume, &info.node, self.plugin.timeout))
+            .map(|one| {
+                pre_bind::reserve(&one.claim.claim, one.volume, &info.node, self.plugin.timeout)
+            })
             .collect()
     }
 }

@@ -10,7 +10,9 @@ use api_types::storage::{CSIDriver, CSINode, CSINodeDriver, StorageClass, Volume
 
 use super::is_about_own_claim;
 use crate::cache::{Cluster, Index, NodeInfo, Objects, Resource, claim_class};
-use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope};
+use crate::framework::{
+    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope,
+};
 use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
@@ -33,7 +35,10 @@ impl Plugin for NodeVolumeLimits {
     fn queueing_hint(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
         match event {
             ClusterEvent::PodLeft(other) => !other.volumes.is_empty(),
-            ClusterEvent::Object(Resource::CsiNode | Resource::CsiDriver | Resource::VolumeAttachment, _) => true,
+            ClusterEvent::Object(
+                Resource::CsiNode | Resource::CsiDriver | Resource::VolumeAttachment,
+                _,
+            ) => true,
             _ => is_about_own_claim(class, event),
         }
     }
@@ -67,7 +72,12 @@ fn attached(info: &NodeInfo, objects: &Objects) -> BTreeSet<CsiVolume> {
 }
 
 fn installed<'a>(driver: &str, info: &NodeInfo, objects: &'a Objects) -> Option<&'a CSINodeDriver> {
-    objects.get::<CSINode>(&info.node.name)?.spec().drivers().iter().find(|own| own.name() == driver)
+    objects
+        .get::<CSINode>(&info.node.name)?
+        .spec()
+        .drivers()
+        .iter()
+        .find(|own| own.name() == driver)
 }
 
 struct Attachments(BTreeSet<CsiVolume>);
@@ -76,7 +86,8 @@ impl Attachments {
     fn missing_driver(&self, info: &NodeInfo, objects: &Objects) -> Option<&Text> {
         self.0.iter().map(|(driver, _)| driver).find(|driver| {
             let spec = objects.get(driver).unwrap_or(CSIDriver::absent()).spec();
-            spec.prevent_pod_scheduling_if_missing() == Some(true) && installed(driver, info, objects).is_none()
+            spec.prevent_pod_scheduling_if_missing() == Some(true)
+                && installed(driver, info, objects).is_none()
         })
     }
 }
@@ -89,7 +100,9 @@ impl PluginState for Attachments {
     fn filter(&self, info: &NodeInfo, cluster: &Cluster) -> Result<(), Rejection> {
         let objects = &cluster.objects;
         NO_DRIVER.unless(self.missing_driver(info, objects).is_none())?;
-        let limit = |driver: &str| usize::try_from(installed(driver, info, objects)?.allocatable().count()?).ok();
+        let limit = |driver: &str| {
+            usize::try_from(installed(driver, info, objects)?.allocatable().count()?).ok()
+        };
         if self.0.iter().all(|(driver, _)| limit(driver).is_none()) {
             return Ok(());
         }

@@ -16,7 +16,10 @@ use crate::framework::ClusterEvent;
 use crate::model::{Pod, PodClass};
 
 /// The PersistentVolumeClaims of a pod by their keys, or why one cannot be used.
-fn claims_of<'a>(pod: &Pod, objects: &'a Objects) -> Result<BTreeMap<String, &'a PersistentVolumeClaim>, String> {
+fn claims_of<'a>(
+    pod: &Pod,
+    objects: &'a Objects,
+) -> Result<BTreeMap<String, &'a PersistentVolumeClaim>, String> {
     let claims = pod.volume_claims().map(|volume| {
         let (name, key) = (volume.name, volume.key);
         match (objects.get::<PersistentVolumeClaim>(&key), volume.is_ephemeral) {
@@ -40,7 +43,8 @@ fn claims_of<'a>(pod: &Pod, objects: &'a Objects) -> Result<BTreeMap<String, &'a
 fn is_about_own_claim(class: &PodClass, event: ClusterEvent<'_>) -> bool {
     let ClusterEvent::Object(Resource::VolumeClaim, key) = event else { return false };
     let (namespace, name) = key.split_once('/').unwrap_or_default();
-    let names_it =
-        |volume: &Volume| volume.ephemeral().is_present() || volume.persistent_volume_claim().claim_name() == name;
+    let names_it = |volume: &Volume| {
+        volume.ephemeral().is_present() || volume.persistent_volume_claim().claim_name() == name
+    };
     namespace == class.namespace && class.volumes.iter().any(names_it)
 }

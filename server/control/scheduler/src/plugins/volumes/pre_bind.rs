@@ -27,7 +27,8 @@ pub fn selected_node(claim: &PersistentVolumeClaim) -> Option<&str> {
 
 pub fn is_reserved_for(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> bool {
     let reference = volume.spec().claim_ref();
-    key_of_reference(reference) == key_of(claim) && ["", claim.metadata().uid()].contains(&reference.uid())
+    key_of_reference(reference) == key_of(claim)
+        && ["", claim.metadata().uid()].contains(&reference.uid())
 }
 
 /// The nodes that can mount a volume.
@@ -53,8 +54,12 @@ pub fn reserve(
             (Resource::VolumeClaim, claim.into_json())
         }
     };
-    let mut binding =
-        ClaimBinding { claim: key_of(claim), volume: volume.map(key_of), node: node.clone(), was_selected: false };
+    let mut binding = ClaimBinding {
+        claim: key_of(claim),
+        volume: volume.map(key_of),
+        node: node.clone(),
+        was_selected: false,
+    };
     let pre_bind = Box::new(move |objects: &Objects, _| binding.next(objects));
     Reservation { plugin: "VolumeBinding", resource, assumed, timeout, pre_bind }
 }
@@ -94,7 +99,9 @@ impl ClaimBinding {
         match self.volume.as_ref().map(|name| objects.stored::<PersistentVolume>(name)) {
             None => self.provision(claim),
             Some(Some(volume)) if is_reserved_for(volume, claim) => Step::Wait,
-            Some(Some(volume)) if !volume.spec().claim_ref().is_present() || planted!(VolumeBoundTwice) => {
+            Some(Some(volume))
+                if !volume.spec().claim_ref().is_present() || planted!(VolumeBoundTwice) =>
+            {
                 let patch = typed!(PersistentVolume {
                     metadata: { annotations: { "pv.kubernetes.io/bound-by-controller" => "yes" } },
                     spec: { claim_ref: reference_to(claim) },
@@ -112,8 +119,7 @@ impl ClaimBinding {
                 Step::Wait
             }
             None if !self.was_selected => {
-                let patch =
-                    typed!(PersistentVolumeClaim { metadata: { annotations: { SELECTED_NODE => self.node.name } } });
+                let patch = typed!(PersistentVolumeClaim { metadata: { annotations: { SELECTED_NODE => self.node.name } } });
                 Step::Write(Request::patch(claim, "", patch))
             }
             _ => self.failed("provisioning failed"),

@@ -9,7 +9,9 @@ use api_types::core::Volume;
 
 use super::{claims_of, is_about_own_claim};
 use crate::cache::{Cluster, NodeIndex, NodeInfo};
-use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope};
+use crate::framework::{
+    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope,
+};
 use crate::model::{Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
@@ -28,19 +30,29 @@ const IN_USE: Rejection = Rejection::resolvable(
 impl Plugin for VolumeRestrictions {
     fn pre_filter(&self, pod: &Arc<Pod>, cluster: &Cluster) -> PreFilterResult {
         let mut claims = claims_of(pod, &cluster.objects)?;
-        claims.retain(|_, claim| claim.spec().access_modes().iter().any(|mode| mode == Some(ReadWriteOncePod)));
+        claims.retain(|_, claim| {
+            claim.spec().access_modes().iter().any(|mode| mode == Some(ReadWriteOncePod))
+        });
         let disks = pod.class.volumes.iter().filter(|volume| is_disk(volume));
         let state = Exclusive {
             disks: disks.cloned().collect(),
-            users: claims.keys().flat_map(|key| cluster.placements.by_claim.get(key)).collect::<BTreeSet<_>>().len()
-                as i64,
+            users: claims
+                .keys()
+                .flat_map(|key| cluster.placements.by_claim.get(key))
+                .collect::<BTreeSet<_>>()
+                .len() as i64,
             claims: claims.into_keys().collect(),
         };
-        Ok(if state.disks.is_empty() && state.claims.is_empty() { None } else { Some(Box::new(state)) })
+        Ok(if state.disks.is_empty() && state.claims.is_empty() {
+            None
+        } else {
+            Some(Box::new(state))
+        })
     }
 
     fn queueing_hint(&self, class: &PodClass, event: ClusterEvent<'_>) -> bool {
-        matches!(event, ClusterEvent::PodLeft(other) if !other.volumes.is_empty()) || is_about_own_claim(class, event)
+        matches!(event, ClusterEvent::PodLeft(other) if !other.volumes.is_empty())
+            || is_about_own_claim(class, event)
     }
 }
 
@@ -64,7 +76,8 @@ impl PluginState for Exclusive {
     }
 
     fn update_with_pod(&mut self, pod: &Pod, _: NodeIndex, delta: i64, _: &Cluster) {
-        self.users += delta * i64::from(pod.volume_claims().any(|claim| self.claims.contains(&claim.key)));
+        self.users +=
+            delta * i64::from(pod.volume_claims().any(|claim| self.claims.contains(&claim.key)));
     }
 }
 
@@ -78,16 +91,21 @@ fn is_disk(volume: &Volume) -> bool {
 /// Whether two volumes are the same disk, and may not share it. Readers share all but EBS volumes.
 fn conflict(one: &Volume, other: &Volume) -> bool {
     let writes = |a: Option<bool>, b: Option<bool>| a != Some(true) || b != Some(true);
-    if let Some((a, b)) = one.gce_persistent_disk().present().zip(other.gce_persistent_disk().present()) {
+    if let Some((a, b)) =
+        one.gce_persistent_disk().present().zip(other.gce_persistent_disk().present())
+    {
         a.pd_name() == b.pd_name() && writes(a.read_only(), b.read_only())
-    } else if let Some((a, b)) = one.aws_elastic_block_store().present().zip(other.aws_elastic_block_store().present())
+    } else if let Some((a, b)) =
+        one.aws_elastic_block_store().present().zip(other.aws_elastic_block_store().present())
     {
         a.volume_id() == b.volume_id()
     } else if let Some((a, b)) = one.iscsi().present().zip(other.iscsi().present()) {
         a.iqn() == b.iqn() && writes(a.read_only(), b.read_only())
     } else if let Some((a, b)) = one.rbd().present().zip(other.rbd().present()) {
         let is_same_server = a.monitors().iter().any(|monitor| b.monitors().contains(monitor));
-        is_same_server && (a.pool(), a.image()) == (b.pool(), b.image()) && writes(a.read_only(), b.read_only())
+        is_same_server
+            && (a.pool(), a.image()) == (b.pool(), b.image())
+            && writes(a.read_only(), b.read_only())
     } else {
         false
     }

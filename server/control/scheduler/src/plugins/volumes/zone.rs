@@ -6,7 +6,9 @@ use api_types::View;
 
 use super::{claims_of, is_about_own_claim};
 use crate::cache::{Cluster, NodeInfo, Resource};
-use crate::framework::{ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope};
+use crate::framework::{
+    ClusterEvent, Plugin, PluginState, PreFilterResult, Registration, Rejection, Scope,
+};
 use crate::model::{Labels, Pod, PodClass};
 
 pub const PLUGIN: Registration = Registration {
@@ -31,7 +33,8 @@ const REGION: &str = "topology.kubernetes.io/region";
 impl Plugin for VolumeZone {
     fn pre_filter(&self, pod: &Arc<Pod>, cluster: &Cluster) -> PreFilterResult {
         let claims = claims_of(pod, &cluster.objects)?.into_values();
-        let labels = claims.filter_map(|claim| cluster.objects.volume_of(claim)?.metadata().labels().present());
+        let labels = claims
+            .filter_map(|claim| cluster.objects.volume_of(claim)?.metadata().labels().present());
         let labels: Vec<Labels> = labels.cloned().collect();
         Ok(if labels.is_empty() { None } else { Some(Box::new(VolumeLabels(labels))) })
     }

@@ -15,8 +15,8 @@ use server_pod_planner::sync::{Observed, Sandbox, grace_s};
 use super::{container_resources, labels, sandbox, security, user_namespace};
 use crate::context::Context;
 use crate::cri::{
-    ContainerConfig, ContainerMetadata, CreateContainerRequest, Feature, Image, ImageSpec, KeyValue, LinuxContainer,
-    SecurityProfile, Signal,
+    ContainerConfig, ContainerMetadata, CreateContainerRequest, Feature, Image, ImageSpec,
+    KeyValue, LinuxContainer, SecurityProfile, Signal,
 };
 use crate::host::files;
 use crate::host::pod_dirs::PodDirs;
@@ -61,8 +61,13 @@ impl NewInstance<'_> {
         files::replace(&dirs.resources(name, attempt), spec.resources().json().to_string())?;
         let mounts = self.mounts(&env).await?;
         let expanded = |words| env::expand(words, &env).map_err(Error::msg);
-        let mut security =
-            security::of_container(pod, spec, &self.images.root, self.target()?, &context.flags.root_dir)?;
+        let mut security = security::of_container(
+            pod,
+            spec,
+            &self.images.root,
+            self.target()?,
+            &context.flags.root_dir,
+        )?;
         for group in self.volumes.groups.iter().map(|group| i64::from(*group)) {
             if !security.supplemental_groups.contains(&group) {
                 security.supplemental_groups.push(group);
@@ -73,7 +78,9 @@ impl NewInstance<'_> {
         }
         let users = user_namespace::of_pod(context, pod)?;
         security.namespaces.get_or_insert_default().users.clone_from(&users);
-        if pod.spec().security_context().supplemental_groups_policy() == Some(SupplementalGroupsPolicy::Strict) {
+        if pod.spec().security_context().supplemental_groups_policy()
+            == Some(SupplementalGroupsPolicy::Strict)
+        {
             context.runtime.require(Feature::StrictGroups, "supplementalGroupsPolicy: Strict")?;
         }
         let mut config = ContainerConfig {
@@ -85,13 +92,19 @@ impl NewInstance<'_> {
             envs: env.into_iter().map(|(key, value)| KeyValue { key, value }).collect(),
             mounts,
             devices: self.devices()?,
-            labels: labels(pod).into_iter().chain([("io.kubernetes.container.name".into(), name.into())]).collect(),
+            labels: labels(pod)
+                .into_iter()
+                .chain([("io.kubernetes.container.name".into(), name.into())])
+                .collect(),
             annotations: [
                 (IMAGE_ANNOTATION.into(), spec.image().into()),
                 (BACKOFF_ANNOTATION.into(), self.backoff_us.to_string()),
                 // The kubelet's. CRI-O gives systemd the grace period as the time that the container has to stop.
                 ("io.kubernetes.container.restartCount".into(), attempt.to_string()),
-                ("io.kubernetes.pod.terminationGracePeriod".into(), grace_s(pod, self.observed).to_string()),
+                (
+                    "io.kubernetes.pod.terminationGracePeriod".into(),
+                    grace_s(pod, self.observed).to_string(),
+                ),
             ]
             .into(),
             log_path: PodDirs::log_name(name, attempt),
@@ -113,12 +126,17 @@ impl NewInstance<'_> {
             }
         }
         let sandbox_config = Some(sandbox(context, pod, self.sandbox.attempt)?);
-        Ok(CreateContainerRequest { sandbox_id: self.sandbox.id.clone(), config: Some(config), sandbox_config })
+        Ok(CreateContainerRequest {
+            sandbox_id: self.sandbox.id.clone(),
+            config: Some(config),
+            sandbox_config,
+        })
     }
 
     async fn environment(&self) -> Result<Environment> {
         let Self { context, pod, container, .. } = *self;
-        let sources = context.sources.subscribe(pod, env::references(container.spec)).read().await?;
+        let sources =
+            context.sources.subscribe(pod, env::references(container.spec)).read().await?;
         let services = context.services.linked_to(pod).await;
         let downward = Downward {
             pod,
@@ -126,8 +144,9 @@ impl NewInstance<'_> {
             host_ip: &context.address,
             allocatable: &context.allocatable(),
         };
-        let read_file =
-            |file: &FileKeySelector| subpath::read(&self.volumes.by_name.get(file.volume_name())?.path, file.path());
+        let read_file = |file: &FileKeySelector| {
+            subpath::read(&self.volumes.by_name.get(file.volume_name())?.path, file.path())
+        };
         env::build(container.spec, &downward, &sources, &services, read_file).map_err(Error::msg)
     }
 
@@ -137,7 +156,12 @@ impl NewInstance<'_> {
             return Ok(None);
         };
         Ok(Some(
-            &self.observed.history(name).next().with_context(|| format!("unable to find target container {name}"))?.id,
+            &self
+                .observed
+                .history(name)
+                .next()
+                .with_context(|| format!("unable to find target container {name}"))?
+                .id,
         ))
     }
 
@@ -146,6 +170,7 @@ impl NewInstance<'_> {
             return Ok(Signal::RuntimeDefault);
         };
         self.context.runtime.require(Feature::StopSignals, "lifecycle.stopSignal")?;
-        Signal::from_str_name(name).with_context(|| format!("the stop signal {name} is not supported on this node"))
+        Signal::from_str_name(name)
+            .with_context(|| format!("the stop signal {name} is not supported on this node"))
     }
 }

@@ -20,7 +20,8 @@ pub use container::{BACKOFF_ANNOTATION, IMAGE_ANNOTATION, Images, NewInstance};
 use crate::cluster::owned_entries;
 use crate::context::Context;
 use crate::cri::{
-    DnsConfig, HugepageLimit, LinuxSandbox, PortMapping, Protocol, Resources, SandboxConfig, SandboxMetadata,
+    DnsConfig, HugepageLimit, LinuxSandbox, PortMapping, Protocol, Resources, SandboxConfig,
+    SandboxMetadata,
 };
 use crate::host::cgroups::Cgroups;
 use crate::host::{files, machine};
@@ -30,7 +31,8 @@ const RESOLVED_SERVERS: &str = "/run/systemd/resolve/resolv.conf";
 
 pub fn sandbox(context: &Context, pod: &Pod, attempt: u32) -> Result<SandboxConfig> {
     let (metadata, spec, dns) = (pod.metadata(), pod.spec(), context.dns());
-    let [name, uid, namespace] = [metadata.name(), metadata.uid(), metadata.namespace()].map(str::to_owned);
+    let [name, uid, namespace] =
+        [metadata.name(), metadata.uid(), metadata.namespace()].map(str::to_owned);
     let mut of_node = Resolver::parse(&machine::read(&context.flags.resolv_conf));
     if spec.host_network() != Some(true) {
         of_node = of_node.without_loopback(|| Resolver::parse(&machine::read(RESOLVED_SERVERS)));
@@ -46,7 +48,10 @@ pub fn sandbox(context: &Context, pod: &Pod, attempt: u32) -> Result<SandboxConf
         },
         log_directory: files::shown(&context.dirs(pod).logs),
         dns_config: Some(DnsConfig { servers, searches, options }),
-        port_mappings: containers::all(pod).flat_map(|container| container.spec.ports()).map(port_mapping).collect(),
+        port_mappings: containers::all(pod)
+            .flat_map(|container| container.spec.ports())
+            .map(port_mapping)
+            .collect(),
         labels: owned_entries(metadata.labels()).chain(labels(pod)).collect(),
         annotations: owned_entries(metadata.annotations()).collect(),
         linux: Some(LinuxSandbox {
@@ -60,15 +65,22 @@ pub fn sandbox(context: &Context, pod: &Pod, attempt: u32) -> Result<SandboxConf
 
 pub fn container_resources(context: &Context, pod: &Pod, container: &ContainerSpec) -> Resources {
     // Out of memory, all of its processes end: a container without one of them would go on broken, and not be restarted.
-    let oom_group = context.cgroups.is_v2().then(|| ("memory.oom.group".to_owned(), "1".to_owned()));
+    let oom_group =
+        context.cgroups.is_v2().then(|| ("memory.oom.group".to_owned(), "1".to_owned()));
     let (limits, memory_bytes) = (Limits::of_container(pod, container), machine::memory().capacity);
     // cgroup v1 limits only the sum of memory and swap, so there nothing swaps that has a limit.
     let (swap, with_swap) = match (context.cgroups.limits_swap(), context.cgroups.is_v2()) {
         (false, _) => (None, None),
         (true, false) => (None, limits.memory_bytes),
-        (true, true) => {
-            (Some(context.flags.swap_behavior.limit(pod, container, memory_bytes, machine::swap().capacity)), None)
-        }
+        (true, true) => (
+            Some(context.flags.swap_behavior.limit(
+                pod,
+                container,
+                memory_bytes,
+                machine::swap().capacity,
+            )),
+            None,
+        ),
     };
     let mut resources = Resources {
         unified: oom_group
@@ -76,10 +88,13 @@ pub fn container_resources(context: &Context, pod: &Pod, container: &ContainerSp
             .chain(swap.map(|bytes| ("memory.swap.max".to_owned(), bytes.to_string())))
             .collect(),
         memory_swap_limit_in_bytes: with_swap.unwrap_or(0),
-        oom_score_adj: oom_score_adj(pod, container, memory_bytes).max(machine::oom_score_adj_min()),
+        oom_score_adj: oom_score_adj(pod, container, memory_bytes)
+            .max(machine::oom_score_adj_min()),
         ..resources(limits)
     };
-    if let Some((cpus, is_exclusive)) = context.resources.ledger().cpuset(pod.metadata().uid(), container.name()) {
+    if let Some((cpus, is_exclusive)) =
+        context.resources.ledger().cpuset(pod.metadata().uid(), container.name())
+    {
         resources.cpuset_cpus = cpus;
         // The CPUs are its limit. A quota would only throttle it now and then.
         resources.cpu_quota = if is_exclusive { -1 } else { resources.cpu_quota };
@@ -115,7 +130,11 @@ fn labels(pod: &Pod) -> HashMap<String, String> {
 
 fn port_mapping(port: &ContainerPort) -> PortMapping {
     PortMapping {
-        protocol: port.text(ContainerPort::PROTOCOL).and_then(Protocol::from_str_name).unwrap_or_default().into(),
+        protocol: port
+            .text(ContainerPort::PROTOCOL)
+            .and_then(Protocol::from_str_name)
+            .unwrap_or_default()
+            .into(),
         container_port: port.container_port().unwrap_or(0) as i32,
         host_port: port.host_port().unwrap_or(0) as i32,
         host_ip: port.host_ip().to_owned(),

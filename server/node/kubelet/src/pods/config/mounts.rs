@@ -25,7 +25,9 @@ impl NewInstance<'_> {
         for (index, mount) in self.container.spec.volume_mounts().iter().enumerate() {
             mounts.push(self.volume_mount(index, mount, env).await?);
         }
-        self.make_mount_points(&mounts).await.context("unable to create nested volume mountpoints")?;
+        self.make_mount_points(&mounts)
+            .await
+            .context("unable to create nested volume mountpoints")?;
         let file = |from: &Path, to: &str| Mount {
             host_path: shown(from),
             container_path: to.to_owned(),
@@ -37,14 +39,22 @@ impl NewInstance<'_> {
             let path = dirs.root.join(format!("etc-hosts-{}", self.sandbox.attempt));
             if !path.metadata().is_ok_and(|written| written.len() > 0) {
                 let of_node = fs::read_to_string(HOSTS).unwrap_or_default();
-                files::write(&path, self.context.dns().hosts(self.pod, &self.sandbox.ips, &of_node), 0o644)?;
+                files::write(
+                    &path,
+                    self.context.dns().hosts(self.pod, &self.sandbox.ips, &of_node),
+                    0o644,
+                )?;
             }
             mounts.push(file(&path, HOSTS));
         }
         let message = dirs.termination_message(self.container.name, self.attempt);
         files::write(&message, "", 0o666)?;
-        mounts
-            .extend(self.container.spec.text(ContainerSpec::TERMINATION_MESSAGE_PATH).map(|path| file(&message, path)));
+        mounts.extend(
+            self.container
+                .spec
+                .text(ContainerSpec::TERMINATION_MESSAGE_PATH)
+                .map(|path| file(&message, path)),
+        );
         Ok(mounts)
     }
 
@@ -54,12 +64,21 @@ impl NewInstance<'_> {
         for (mount, path) in mounts.iter().zip(&paths) {
             let Some((index, within)) = volumes::enclosing(&paths, path) else { continue };
             let name = self.container.spec.volume_mounts()[index].name();
-            if !self.pod.spec().volumes().iter().any(|it| it.name() == name && Projection::of(it).is_some()) {
+            if !self
+                .pod
+                .spec()
+                .volumes()
+                .iter()
+                .any(|it| it.name() == name && Projection::of(it).is_some())
+            {
                 continue;
             }
             let point = Path::new(&mounts[index].host_path).join(within);
             let source = mount.host_path.clone();
-            if tokio::task::spawn_blocking(move || fs::metadata(source)).await?.is_ok_and(|source| !source.is_dir()) {
+            if tokio::task::spawn_blocking(move || fs::metadata(source))
+                .await?
+                .is_ok_and(|source| !source.is_dir())
+            {
                 if !point.exists() {
                     fs::create_dir_all(point.parent().unwrap_or(&point))?;
                     fs::write(point, "")?;
@@ -75,11 +94,17 @@ impl NewInstance<'_> {
         Ok(())
     }
 
-    async fn volume_mount(&self, index: usize, mount: &VolumeMount, env: &Environment) -> Result<Mount> {
+    async fn volume_mount(
+        &self,
+        index: usize,
+        mount: &VolumeMount,
+        env: &Environment,
+    ) -> Result<Mount> {
         let (name, dirs) = (mount.name(), self.context.dirs(self.pod));
         let sub_path = env::sub_path(mount, env).map_err(anyhow::Error::msg)?;
         let container_path = shown(&volumes::container_path(mount.mount_path()));
-        let image_feature = if sub_path.is_empty() { Feature::ImageVolumes } else { Feature::ImageSubPaths };
+        let image_feature =
+            if sub_path.is_empty() { Feature::ImageVolumes } else { Feature::ImageSubPaths };
         let Volume { mut path, read_only, relabel } = match self.images.volumes.get(name) {
             None => self.volume(name)?.clone(),
             Some(spec) if !self.context.runtime.has(image_feature) => {
@@ -97,9 +122,13 @@ impl NewInstance<'_> {
             }
         };
         if !sub_path.is_empty() {
-            path = subpath::bind(&path, &sub_path, dirs.subpaths().join(format!("{}/{index}", self.container.name)))
-                .await
-                .with_context(|| format!("failed to prepare subPath for volumeMount {name:?}"))?;
+            path = subpath::bind(
+                &path,
+                &sub_path,
+                dirs.subpaths().join(format!("{}/{index}", self.container.name)),
+            )
+            .await
+            .with_context(|| format!("failed to prepare subPath for volumeMount {name:?}"))?;
         }
         let recursive_read_only = mount.recursive_read_only() == "Enabled";
         if recursive_read_only {
@@ -124,7 +153,11 @@ impl NewInstance<'_> {
         let device = |device: &VolumeDevice| {
             let volume = self.volume(device.name())?;
             let permissions = if volume.read_only { "r" } else { "mrw" }.to_owned();
-            Ok(Device { container_path: device.device_path().to_owned(), host_path: shown(&volume.path), permissions })
+            Ok(Device {
+                container_path: device.device_path().to_owned(),
+                host_path: shown(&volume.path),
+                permissions,
+            })
         };
         self.container.spec.volume_devices().iter().map(device).collect()
     }
@@ -134,8 +167,10 @@ impl NewInstance<'_> {
         if !edits.cdi_devices.is_empty() {
             self.context.runtime.require(Feature::CdiDevices, "a CDI device")?;
         }
-        config.cdi_devices = edits.cdi_devices.iter().map(|device| device.name.as_str().into()).collect();
-        config.annotations = edits.annotations.into_iter().chain(config.annotations.drain()).collect();
+        config.cdi_devices =
+            edits.cdi_devices.iter().map(|device| device.name.as_str().into()).collect();
+        config.annotations =
+            edits.annotations.into_iter().chain(config.annotations.drain()).collect();
         let mounts = edits.mounts.into_iter().map(|it| Mount {
             container_path: it.container_path,
             host_path: it.host_path,

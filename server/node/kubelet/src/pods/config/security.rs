@@ -5,14 +5,14 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use api_types::View;
 use api_types::core::{
-    AppArmorProfile, AppArmorProfileType, Pod, PodSpec, SELinuxOptions, SeccompProfile, SeccompProfileType,
-    SecurityContext, SupplementalGroupsPolicy,
+    AppArmorProfile, AppArmorProfileType, Pod, PodSpec, SELinuxOptions, SeccompProfile,
+    SeccompProfileType, SecurityContext, SupplementalGroupsPolicy,
 };
 use server_pod_planner::spec::containers::{self, ContainerSpec};
 
 use crate::cri::{
-    Capabilities, ContainerSecurity, GroupsPolicy, Image, Int64, NamespaceMode, Namespaces, ProfileType,
-    SandboxSecurity, SecurityProfile, Selinux, UserNamespace,
+    Capabilities, ContainerSecurity, GroupsPolicy, Image, Int64, NamespaceMode, Namespaces,
+    ProfileType, SandboxSecurity, SecurityProfile, Selinux, UserNamespace,
 };
 use crate::host::files::shown;
 
@@ -31,13 +31,15 @@ const MASKED_PATHS: [&str; 12] = [
     "/sys/firmware",
     "/sys/devices/virtual/powercap",
 ];
-const READ_ONLY_PATHS: [&str; 5] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
+const READ_ONLY_PATHS: [&str; 5] =
+    ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
 pub fn of_sandbox(pod: &Pod, users: Option<UserNamespace>) -> SandboxSecurity {
     SandboxSecurity {
         namespaces: Some(Namespaces { users, ..namespaces(pod.spec(), None) }),
         selinux: selinux(pod.spec().security_context().se_linux_options()),
-        privileged: containers::all(pod).any(|container| container.spec.security_context().privileged() == Some(true)),
+        privileged: containers::all(pod)
+            .any(|container| container.spec.security_context().privileged() == Some(true)),
         seccomp: Some(SecurityProfile::default()),
     }
 }
@@ -52,7 +54,8 @@ pub fn of_container(
 ) -> Result<ContainerSecurity> {
     let (own, shared) = (&container.security_context(), pod.spec().security_context());
     let run_as_user = own.run_as_user().or(shared.run_as_user());
-    let user = run_as_user.or(image.uid.map(|uid| uid.value)).or(image.username.is_empty().then_some(0));
+    let user =
+        run_as_user.or(image.uid.map(|uid| uid.value)).or(image.username.is_empty().then_some(0));
     if own.run_as_non_root().or(shared.run_as_non_root()) == Some(true) {
         ensure!(run_as_user != Some(0), "container's runAsUser breaks non-root policy");
         ensure!(user != Some(0), "container has runAsNonRoot and image will run as root");
@@ -64,7 +67,8 @@ pub fn of_container(
     }
     // The API allows that only in a user namespace.
     let is_masked = own.text(SecurityContext::PROC_MOUNT) != Some("Unmasked");
-    let paths = |all: &[&str]| all.iter().filter(|_| is_masked).map(|path| (*path).to_owned()).collect();
+    let paths =
+        |all: &[&str]| all.iter().filter(|_| is_masked).map(|path| (*path).to_owned()).collect();
     Ok(ContainerSecurity {
         capabilities: Some(Capabilities {
             add: own.capabilities().add().to_vec(),
@@ -90,8 +94,13 @@ pub fn of_container(
         no_new_privs: own.allow_privilege_escalation() == Some(false),
         masked_paths: paths(&MASKED_PATHS),
         readonly_paths: paths(&READ_ONLY_PATHS),
-        seccomp: Some(seccomp(own.seccomp_profile().present().unwrap_or(shared.seccomp_profile()), root_dir)),
-        apparmor: app_armor(own.app_armor_profile().present().unwrap_or(shared.app_armor_profile())),
+        seccomp: Some(seccomp(
+            own.seccomp_profile().present().unwrap_or(shared.seccomp_profile()),
+            root_dir,
+        )),
+        apparmor: app_armor(
+            own.app_armor_profile().present().unwrap_or(shared.app_armor_profile()),
+        ),
     })
 }
 
@@ -102,7 +111,9 @@ pub fn lacks_seccomp_profile(pod: &Pod, container: &ContainerSpec) -> bool {
 }
 
 fn namespaces(spec: &PodSpec, target: Option<&str>) -> Namespaces {
-    let mode = |of_node, otherwise| if of_node == Some(true) { NamespaceMode::Node } else { otherwise }.into();
+    let mode = |of_node, otherwise| {
+        if of_node == Some(true) { NamespaceMode::Node } else { otherwise }.into()
+    };
     let processes = match target {
         _ if spec.share_process_namespace() == Some(true) => NamespaceMode::Pod,
         Some(_) => NamespaceMode::Target,
@@ -123,7 +134,9 @@ fn seccomp(profile: &SeccompProfile, root_dir: &Path) -> SecurityProfile {
         Some(SeccompProfileType::Localhost) => ProfileType::Localhost,
         Some(SeccompProfileType::Unconfined) | None => ProfileType::Unconfined,
     };
-    let file = profile.text(SeccompProfile::LOCALHOST_PROFILE).map(|name| shown(&root_dir.join("seccomp").join(name)));
+    let file = profile
+        .text(SeccompProfile::LOCALHOST_PROFILE)
+        .map(|name| shown(&root_dir.join("seccomp").join(name)));
     SecurityProfile { profile_type: profile_type.into(), localhost_ref: file.unwrap_or_default() }
 }
 
@@ -133,7 +146,10 @@ fn app_armor(profile: &AppArmorProfile) -> Option<SecurityProfile> {
         AppArmorProfileType::Localhost => ProfileType::Localhost,
         AppArmorProfileType::Unconfined => ProfileType::Unconfined,
     };
-    Some(SecurityProfile { profile_type: profile_type.into(), localhost_ref: profile.localhost_profile().to_owned() })
+    Some(SecurityProfile {
+        profile_type: profile_type.into(),
+        localhost_ref: profile.localhost_profile().to_owned(),
+    })
 }
 
 fn selinux(options: &SELinuxOptions) -> Option<Selinux> {
@@ -159,7 +175,11 @@ mod tests {
             (json!({"runAsUser": 8}), None, "www", Some(8)),
             (json!({"runAsNonRoot": false}), None, "", Some(0)),
         ] {
-            let image = Image { uid: uid.map(|value| Int64 { value }), username: username.into(), ..Image::default() };
+            let image = Image {
+                uid: uid.map(|value| Int64 { value }),
+                username: username.into(),
+                ..Image::default()
+            };
             let security = of_container(
                 Pod::of(&pod),
                 ContainerSpec::of(&json!({"securityContext": own})),
@@ -167,7 +187,11 @@ mod tests {
                 None,
                 Path::new("/"),
             );
-            assert_eq!(security.ok().map(|security| security.run_as_user.unwrap().value), expected, "{own} {image:?}");
+            assert_eq!(
+                security.ok().map(|security| security.run_as_user.unwrap().value),
+                expected,
+                "{own} {image:?}"
+            );
         }
     }
 
@@ -187,7 +211,10 @@ mod tests {
         };
         let inherited = ContainerSecurity {
             capabilities: Some(Capabilities::default()),
-            namespaces: Some(Namespaces { pid: NamespaceMode::Node.into(), ..Namespaces::default() }),
+            namespaces: Some(Namespaces {
+                pid: NamespaceMode::Node.into(),
+                ..Namespaces::default()
+            }),
             selinux: Some(Selinux { level: "s0".into(), ..Selinux::default() }),
             run_as_user: Some(Int64 { value: 1 }),
             run_as_group: Some(Int64 { value: 2 }),

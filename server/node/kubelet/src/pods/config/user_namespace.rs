@@ -38,7 +38,8 @@ pub fn of_pod(context: &Context, pod: &Pod) -> Result<Option<UserNamespace>> {
         return Ok(None);
     }
     context.runtime.require(Feature::UserNamespaces, "hostUsers: false")?;
-    let Block { host_id, container_id, length } = block(&context.flags.pods_dir(), &context.dirs(pod).root)?;
+    let Block { host_id, container_id, length } =
+        block(&context.flags.pods_dir(), &context.dirs(pod).root)?;
     let ids = vec![IdMapping { host_id, container_id, length }];
     Ok(Some(UserNamespace { mode: NamespaceMode::Pod.into(), uids: ids.clone(), gids: ids }))
 }
@@ -50,15 +51,23 @@ pub fn release(pod_dir: &Path) -> Result<()> {
 
 fn block(pods_dir: &Path, pod_dir: &Path) -> Result<Block> {
     let read = |folder: &Path| {
-        api_json::from_slice::<Record>(&fs::read(folder.join(FILE)).ok()?).ok().map(|record| record.uid_mappings[0])
+        api_json::from_slice::<Record>(&fs::read(folder.join(FILE)).ok()?)
+            .ok()
+            .map(|record| record.uid_mappings[0])
     };
     let _allocating = ALLOCATION.lock();
     if let Some(known) = read(pod_dir) {
         return Ok(known);
     }
-    let pool = pool(&machine::read("/etc/subuid"), &machine::read("/etc/subgid")).map_err(Error::msg)?;
-    let taken = files::list(pods_dir).iter().filter_map(|folder| read(folder)).map(|block| block.host_id).collect();
-    let host_id = allocate(&pool, &taken).context("all id ranges for user namespaces are in use")?;
+    let pool =
+        pool(&machine::read("/etc/subuid"), &machine::read("/etc/subgid")).map_err(Error::msg)?;
+    let taken = files::list(pods_dir)
+        .iter()
+        .filter_map(|folder| read(folder))
+        .map(|block| block.host_id)
+        .collect();
+    let host_id =
+        allocate(&pool, &taken).context("all id ranges for user namespaces are in use")?;
     let block = Block { host_id, container_id: 0, length: IDS_PER_POD };
     let record = api_json::to_value(&Record { uid_mappings: [block], gid_mappings: [block] })?;
     files::make_folder(pod_dir, 0o750)?;

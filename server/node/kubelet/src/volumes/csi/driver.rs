@@ -22,8 +22,9 @@ pub async fn call<A: Message + Default>(
     request: impl Message,
 ) -> Result<A> {
     let found = context.csi_drivers.lock().get(driver).cloned();
-    let connection =
-        found.with_context(|| format!("driver name {driver} not found in the list of registered CSI drivers"))?;
+    let connection = found.with_context(|| {
+        format!("driver name {driver} not found in the list of registered CSI drivers")
+    })?;
     connection.call(&format!("csi.v1.Node/{method}"), Box::new(request), CALL_LIMIT).await
 }
 
@@ -34,7 +35,13 @@ pub async fn features(context: &Context, driver: &str) -> Result<Vec<Feature>> {
 
 /// Whether a call that has failed is over, and has changed nothing. After the other errors it may still go on.
 pub fn is_final(error: &anyhow::Error) -> bool {
-    let open = [Code::Cancelled, Code::DeadlineExceeded, Code::Unavailable, Code::ResourceExhausted, Code::Aborted];
+    let open = [
+        Code::Cancelled,
+        Code::DeadlineExceeded,
+        Code::Unavailable,
+        Code::ResourceExhausted,
+        Code::Aborted,
+    ];
     grpc::refusal(error).is_some_and(|code| !open.contains(&code))
 }
 
@@ -52,10 +59,19 @@ pub async fn lock(context: &Context, driver: &str, volume_id: &str) -> OwnedMute
 }
 
 /// The data of the Secret that a volume names for a call, if it does.
-pub async fn secrets(context: &Context, pod: &Pod, reference: &SecretReference) -> Result<HashMap<String, String>> {
+pub async fn secrets(
+    context: &Context,
+    pod: &Pod,
+    reference: &SecretReference,
+) -> Result<HashMap<String, String>> {
     let Some(name) = reference.text(SecretReference::NAME) else { return Ok(HashMap::new()) };
-    let namespace = reference.text(SecretReference::NAMESPACE).unwrap_or_else(|| pod.metadata().namespace());
-    let data =
-        SourceKind::Secret.data(&context.client.get(&format!("/api/v1/namespaces/{namespace}/secrets/{name}")).await?);
-    Ok(data.into_iter().map(|(key, value)| (key, String::from_utf8_lossy(&value).into_owned())).collect())
+    let namespace =
+        reference.text(SecretReference::NAMESPACE).unwrap_or_else(|| pod.metadata().namespace());
+    let data = SourceKind::Secret.data(
+        &context.client.get(&format!("/api/v1/namespaces/{namespace}/secrets/{name}")).await?,
+    );
+    Ok(data
+        .into_iter()
+        .map(|(key, value)| (key, String::from_utf8_lossy(&value).into_owned()))
+        .collect())
 }

@@ -24,7 +24,8 @@ use crate::volumes::local;
 /// Between two looks at a claim: the kubelet's period.
 pub const PERIOD: Duration = Duration::from_secs(60);
 /// The conditions of a claim that tell of an expansion.
-const CONDITIONS: [&str; 4] = ["Resizing", "FileSystemResizePending", "ControllerResizeError", "NodeResizeError"];
+const CONDITIONS: [&str; 4] =
+    ["Resizing", "FileSystemResizePending", "ControllerResizeError", "NodeResizeError"];
 /// The resizer's annotation of a claim whose volume needs nothing of nodes.
 const NOT_REQUIRED: &str = "volume.kubernetes.io/node-expansion-not-required";
 /// The one resource of claims and volumes.
@@ -40,12 +41,18 @@ pub enum Method<'a> {
 
 /// Expands a mounted volume if its claim waits for that, and records the outcome as an event. `persistent` is the
 /// PersistentVolume as it was at the last expansion, and is brought up to date.
-pub async fn expand(context: &Context, pod: &Pod, persistent: &mut PersistentVolume, method: Method<'_>) {
+pub async fn expand(
+    context: &Context,
+    pod: &Pod,
+    persistent: &mut PersistentVolume,
+    method: Method<'_>,
+) {
     let (name, node) = (persistent.metadata().name().to_owned(), &context.name);
     match try_expand(context, pod, persistent, method).await {
         Ok(false) => {}
         Ok(true) => {
-            let message = format!("MountVolume.NodeExpandVolume succeeded for volume {name:?} {node}");
+            let message =
+                format!("MountVolume.NodeExpandVolume succeeded for volume {name:?} {node}");
             context.events.normal(pod, "FileSystemResizeSuccessful", &message);
         }
         Err(error) => {
@@ -56,7 +63,12 @@ pub async fn expand(context: &Context, pod: &Pod, persistent: &mut PersistentVol
 }
 
 /// Expands the local volume that is at `path` whenever its claim waits for that.
-pub async fn keep_local_expanded(context: Arc<Context>, pod: Pod, mut persistent: PersistentVolume, path: PathBuf) {
+pub async fn keep_local_expanded(
+    context: Arc<Context>,
+    pod: Pod,
+    mut persistent: PersistentVolume,
+    path: PathBuf,
+) {
     loop {
         Box::pin(expand(&context, &pod, &mut persistent, Method::Local(&path))).await;
         tokio::time::sleep(PERIOD).await;
@@ -70,27 +82,39 @@ async fn try_expand(
     persistent: &mut PersistentVolume,
     mut method: Method<'_>,
 ) -> Result<bool> {
-    let path = path_beside(pod, &format!("persistentvolumeclaims/{}", persistent.spec().claim_ref().name()));
+    let path = path_beside(
+        pod,
+        &format!("persistentvolumeclaims/{}", persistent.spec().claim_ref().name()),
+    );
     let mut claim = PersistentVolumeClaim::from_json(context.client.get(&path).await?);
     let is_pending = is_pending(claim.status());
     // The first node of a shared volume finishes the claim; the others notice its new size.
-    let has_grown =
-        claim.spec().access_modes().iter().any(|mode| mode == Some(PersistentVolumeAccessMode::ReadWriteMany))
-            && !claim.metadata().annotations().contains_key(NOT_REQUIRED)
-            && bytes(claim.status().capacity()) > bytes(persistent.spec().capacity());
+    let has_grown = claim
+        .spec()
+        .access_modes()
+        .iter()
+        .any(|mode| mode == Some(PersistentVolumeAccessMode::ReadWriteMany))
+        && !claim.metadata().annotations().contains_key(NOT_REQUIRED)
+        && bytes(claim.status().capacity()) > bytes(persistent.spec().capacity());
     if !is_pending && !has_grown {
         return Ok(false);
     }
-    let grown = context.client.get(&format!("/api/v1/persistentvolumes/{}", persistent.metadata().name())).await?;
+    let grown = context
+        .client
+        .get(&format!("/api/v1/persistentvolumes/{}", persistent.metadata().name()))
+        .await?;
     let grown = PersistentVolume::from_json(grown);
     let (csi, status_path) = (grown.spec().csi(), format!("{path}/status"));
     if let Method::Driver(request) = &mut method {
-        request.capacity_range = Some(CapacityRange { required_bytes: bytes(grown.spec().capacity()) });
+        request.capacity_range =
+            Some(CapacityRange { required_bytes: bytes(grown.spec().capacity()) });
         request.secrets = driver::secrets(context, pod, csi.node_expand_secret_ref()).await?;
     }
     if is_pending {
         fill!(claim, status: { allocated_resource_statuses: { STORAGE => ClaimResourceStatus::NodeResizeInProgress } });
-        claim = PersistentVolumeClaim::from_json(context.client.update(&status_path, claim.json()).await?);
+        claim = PersistentVolumeClaim::from_json(
+            context.client.update(&status_path, claim.json()).await?,
+        );
     }
     let outcome = match method {
         Method::Driver(request) => {
@@ -115,7 +139,13 @@ fn bytes(capacity: &MapOf<Amount>) -> i64 {
 fn is_pending(status: &PersistentVolumeClaimStatus) -> bool {
     match status.allocated_resource_statuses().get(STORAGE) {
         Some(stage) => {
-            matches!(stage, Some(ClaimResourceStatus::NodeResizePending | ClaimResourceStatus::NodeResizeInProgress))
+            matches!(
+                stage,
+                Some(
+                    ClaimResourceStatus::NodeResizePending
+                        | ClaimResourceStatus::NodeResizeInProgress
+                )
+            )
         }
         // Older resizers set the condition alone.
         None => status.conditions().condition("FileSystemResizePending").is_some(),
@@ -123,20 +153,30 @@ fn is_pending(status: &PersistentVolumeClaimStatus) -> bool {
 }
 
 /// Writes the end of an expansion into a claim's status.
-fn conclude(status: &mut PersistentVolumeClaimStatus, size: &Amount, error: Option<&anyhow::Error>) {
+fn conclude(
+    status: &mut PersistentVolumeClaimStatus,
+    size: &Amount,
+    error: Option<&anyhow::Error>,
+) {
     if let Some(error) = error {
-        if matches!(grpc::code(error), Some(Code::InvalidArgument | Code::OutOfRange | Code::NotFound)) {
-            status.allocated_resource_statuses_mut().insert(STORAGE, ClaimResourceStatus::NodeResizeInfeasible);
+        if matches!(
+            grpc::code(error),
+            Some(Code::InvalidArgument | Code::OutOfRange | Code::NotFound)
+        ) {
+            status
+                .allocated_resource_statuses_mut()
+                .insert(STORAGE, ClaimResourceStatus::NodeResizeInfeasible);
         }
         let message = format!("failed to expand pvc with {error:#}");
-        let condition =
-            typed!(PersistentVolumeClaimCondition { type: "NodeResizeError", status: ConditionStatus::True, message });
+        let condition = typed!(PersistentVolumeClaimCondition { type: "NodeResizeError", status: ConditionStatus::True, message });
         // Its time is that of the last failure.
         status.conditions_mut().remove_condition(condition.type_());
         status.conditions_mut().set_condition(condition, now_us());
     } else {
         status.conditions_mut().retain(|condition| !CONDITIONS.contains(&condition.type_()));
-        if let Some(stages) = status.get_mut(PersistentVolumeClaimStatus::ALLOCATED_RESOURCE_STATUSES) {
+        if let Some(stages) =
+            status.get_mut(PersistentVolumeClaimStatus::ALLOCATED_RESOURCE_STATUSES)
+        {
             stages.remove(STORAGE);
         }
         status.capacity_mut().insert(STORAGE, size);

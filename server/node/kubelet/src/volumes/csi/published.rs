@@ -83,7 +83,10 @@ impl Published {
             found => CSIDriver::of(&found?).spec().clone(),
         };
         let serves_inline = settings.volume_lifecycle_modes().contains("Ephemeral");
-        ensure!(persistent.is_some() || serves_inline, "volume mode \"Ephemeral\" not supported by driver {driver}");
+        ensure!(
+            persistent.is_some() || serves_inline,
+            "volume mode \"Ephemeral\" not supported by driver {driver}"
+        );
         let volume_id = match source.csi().text(CSIPersistentVolumeSource::VOLUME_HANDLE) {
             Some(handle) => handle.to_owned(),
             None => format!("csi-{}", digest(format!("{}{name}", uid(&pod)))),
@@ -103,11 +106,20 @@ impl Published {
                 let staging = plugin.join(format!("{driver}/{}/globalmount", digest(&volume_id)));
                 (dirs.volume("csi", folder_name).join("mount"), staging)
             };
-            let shared = record::of_volume(context, driver, &volume_id).into_iter().find_map(|other| other.staging);
+            let shared = record::of_volume(context, driver, &volume_id)
+                .into_iter()
+                .find_map(|other| other.staging);
             let stages = persistent.is_some() && features.contains(&Feature::StageUnstageVolume);
             let attached = persistent.is_some() && settings.attach_required().unwrap_or(true);
             let staging = stages.then(|| shared.unwrap_or(staging));
-            Record { driver: driver.to_owned(), volume_id, target, staging, attached, unpublished: true }
+            Record {
+                driver: driver.to_owned(),
+                volume_id,
+                target,
+                staging,
+                attached,
+                unpublished: true,
+            }
         });
         let mut published = Self {
             context: context.clone(),
@@ -134,7 +146,10 @@ impl Published {
         let is_single_node = |mode| {
             matches!(
                 mode,
-                Some(PersistentVolumeAccessMode::ReadWriteOnce | PersistentVolumeAccessMode::ReadWriteOncePod)
+                Some(
+                    PersistentVolumeAccessMode::ReadWriteOnce
+                        | PersistentVolumeAccessMode::ReadWriteOncePod
+                )
             )
         };
         match self.settings.fs_group_policy() {
@@ -143,7 +158,8 @@ impl Published {
             "None" => false,
             _ => {
                 !source.csi().fs_type().is_empty()
-                    && (self.persistent.is_none() || source.access_modes().iter().any(is_single_node))
+                    && (self.persistent.is_none()
+                        || source.access_modes().iter().any(is_single_node))
             }
         }
     }
@@ -156,7 +172,10 @@ impl Published {
             let pod = versions.borrow_and_update().clone();
             Box::pin(self.expand(&pod)).await;
             if let Err(error) = Box::pin(self.measure()).await {
-                tracing::debug!(volume = self.record.volume_id, "cannot measure a volume: {error:#}");
+                tracing::debug!(
+                    volume = self.record.volume_id,
+                    "cannot measure a volume: {error:#}"
+                );
             }
             // Its status changes often, and says nothing to a driver.
             let is_edited = |pod: &Pod| {
@@ -164,13 +183,18 @@ impl Published {
                 (new.labels(), new.annotations(), new.generation())
                     != (old.labels(), old.annotations(), old.generation())
             };
-            let _ =
-                tokio::time::timeout(expansion::PERIOD, async { versions.wait_for(is_edited).await.map(drop) }).await;
+            let _ = tokio::time::timeout(expansion::PERIOD, async {
+                versions.wait_for(is_edited).await.map(drop)
+            })
+            .await;
             published_for = self.handle.pod();
             if self.settings.requires_republish() == Some(true)
                 && let Err(error) = Box::pin(self.republish(&published_for)).await
             {
-                let message = format!("MountVolume.SetUp failed for volume {:?} : {error:#}", self.volume.name());
+                let message = format!(
+                    "MountVolume.SetUp failed for volume {:?} : {error:#}",
+                    self.volume.name()
+                );
                 context.events.warning(&pod, "FailedMount", &message);
             }
         }
@@ -197,12 +221,14 @@ impl Published {
                 publish_context: request.publish_context.clone(),
                 staging_target_path: shown(path),
                 volume_capability: request.volume_capability.clone(),
-                secrets: driver::secrets(context, pod, self.source().csi().node_stage_secret_ref()).await?,
+                secrets: driver::secrets(context, pod, self.source().csi().node_stage_secret_ref())
+                    .await?,
                 volume_context: owned_entries(self.source().csi().volume_attributes()).collect(),
             };
             self.record.write(context, &file)?;
             fs::create_dir_all(path)?;
-            let outcome = driver::call::<()>(context, &self.record.driver, "NodeStageVolume", stage).await;
+            let outcome =
+                driver::call::<()>(context, &self.record.driver, "NodeStageVolume", stage).await;
             if is_new && outcome.as_ref().is_err_and(driver::is_final) {
                 self.record.remove(context, &file)?;
             }
@@ -211,7 +237,8 @@ impl Published {
         self.prepare_target(pod)?;
         let was_unpublished = std::mem::replace(&mut self.record.unpublished, false);
         self.record.write(context, &file)?;
-        let outcome = driver::call::<()>(context, &self.record.driver, "NodePublishVolume", request).await;
+        let outcome =
+            driver::call::<()>(context, &self.record.driver, "NodePublishVolume", request).await;
         if was_unpublished && outcome.as_ref().is_err_and(driver::is_final) {
             self.record.unpublished = true;
             self.record.write(context, &file)?;
@@ -221,13 +248,19 @@ impl Published {
 
     /// Makes the folder of the target, and what the kubelet has there for drivers and backup tools.
     fn prepare_target(&self, pod: &Pod) -> Result<()> {
-        let Some(folder) = self.record.target.parent().filter(|_| !self.is_adopted) else { return Ok(()) };
+        let Some(folder) = self.record.target.parent().filter(|_| !self.is_adopted) else {
+            return Ok(());
+        };
         files::make_folder(folder, 0o750)?;
         if is_block(self.source()) {
             let links = self.context.dirs(pod).devices().join("kubernetes.io~csi");
             fs::create_dir_all(&links)?;
             let link = links.join(files::name(folder));
-            return Ok(if link.is_symlink() { Ok(()) } else { symlink(&self.record.target, link) }?);
+            return Ok(if link.is_symlink() {
+                Ok(())
+            } else {
+                symlink(&self.record.target, link)
+            }?);
         }
         let description = VolumeData {
             spec_vol_id: files::name(folder),
@@ -235,7 +268,11 @@ impl Published {
             driver_name: &self.record.driver,
             node_name: &self.context.name,
             attachment_id: self.attachment_name(),
-            volume_lifecycle_mode: if self.persistent.is_some() { "Persistent" } else { "Ephemeral" },
+            volume_lifecycle_mode: if self.persistent.is_some() {
+                "Persistent"
+            } else {
+                "Ephemeral"
+            },
         };
         Ok(files::replace(&folder.join("vol_data.json"), api_json::to_vec(&description)?)?)
     }
@@ -250,16 +287,17 @@ impl Published {
         let (csi, claim) = (self.source().csi(), self.volume.persistent_volume_claim());
         // Volumes of a pod with the same claim share one target.
         let is_written = !self.is_adopted
-            && needed(pod)
-                .map(|volume| volume.persistent_volume_claim())
-                .any(|other| other.claim_name() == claim.claim_name() && other.read_only() != Some(true));
+            && needed(pod).map(|volume| volume.persistent_volume_claim()).any(|other| {
+                other.claim_name() == claim.claim_name() && other.read_only() != Some(true)
+            });
         let mut request = PublishRequest {
             volume_id: self.record.volume_id.clone(),
             publish_context: self.attachment().await?,
             staging_target_path: self.staging_path(),
             target_path: shown(&self.record.target),
             volume_capability: Some(self.capability(pod)),
-            readonly: csi.read_only() == Some(true) || (claim.read_only() == Some(true) && !is_written),
+            readonly: csi.read_only() == Some(true)
+                || (claim.read_only() == Some(true) && !is_written),
             secrets: driver::secrets(&self.context, pod, csi.node_publish_secret_ref()).await?,
             volume_context: owned_entries(csi.volume_attributes()).collect(),
         };
@@ -269,9 +307,14 @@ impl Published {
         let mut tokens = Value::Null;
         for asked in self.settings.token_requests() {
             let audience = asked.audience();
-            let answer = request_token(&self.context.client, pod, audience, asked.expiration_seconds()).await;
-            tokens[audience] =
-                answer.context("failed to get service account token attributes")?.status().json().clone();
+            let answer =
+                request_token(&self.context.client, pod, audience, asked.expiration_seconds())
+                    .await;
+            tokens[audience] = answer
+                .context("failed to get service account token attributes")?
+                .status()
+                .json()
+                .clone();
         }
         if !tokens.is_null() {
             let in_secrets = self.settings.service_account_token_in_secrets() == Some(true);
@@ -308,7 +351,10 @@ impl Published {
     }
 
     fn attachment_name(&self) -> String {
-        format!("csi-{}", digest(format!("{}{}{}", self.record.volume_id, self.record.driver, self.context.name)))
+        format!(
+            "csi-{}",
+            digest(format!("{}{}{}", self.record.volume_id, self.record.driver, self.context.name))
+        )
     }
 
     /// What the driver's controller said when it attached the volume.
@@ -317,7 +363,8 @@ impl Published {
             return Ok(HashMap::new());
         }
         let path = format!("{STORAGE}/volumeattachments/{}", self.attachment_name());
-        let attachment = self.context.client.get(&path).await.context("the volume is not attached")?;
+        let attachment =
+            self.context.client.get(&path).await.context("the volume is not attached")?;
         let attachment = VolumeAttachment::of(&attachment);
         let error = attachment.status().attach_error();
         if error.error_code() == Some(tonic::Code::ResourceExhausted as i64)
@@ -326,7 +373,8 @@ impl Published {
             Box::pin(self.give_up_attaching(error.message())).await;
         }
         ensure!(
-            attachment.status().attached() == Some(true) && !attachment.metadata().deletion_timestamp().is_present(),
+            attachment.status().attached() == Some(true)
+                && !attachment.metadata().deletion_timestamp().is_present(),
             "the volume is not attached"
         );
         Ok(owned_entries(attachment.status().attachment_metadata()).collect())
@@ -336,11 +384,13 @@ impl Published {
     /// for that by `nodeAllocatableUpdatePeriodSeconds`.
     async fn give_up_attaching(&self, why: &str) {
         let (pod, driver) = (self.handle.pod(), &self.record.driver);
-        let is_overdue = pod.status().start_time().us().is_some_and(|us| now_us() - us >= ATTACH_LIMIT_US);
+        let is_overdue =
+            pod.status().start_time().us().is_some_and(|us| now_us() - us >= ATTACH_LIMIT_US);
         if is_overdue && !has_run(&pod) && registration::update_period(&self.settings).is_some() {
             // The scheduler must not send the next pod here.
             registration::update_limit(&self.context, driver).await;
-            let message = format!("Node has reached its volume attachment limit, rejecting pod: {why}");
+            let message =
+                format!("Node has reached its volume attachment limit, rejecting pod: {why}");
             self.handle.end(Kill::rejection("VolumeAttachmentLimitExceeded", message));
         }
     }
@@ -358,7 +408,13 @@ impl Published {
             && self.features.contains(&Feature::ExpandVolume)
             && !is_read_only
         {
-            expansion::expand(&self.context, pod, persistent, expansion::Method::Driver(Box::new(request))).await;
+            expansion::expand(
+                &self.context,
+                pod,
+                persistent,
+                expansion::Method::Driver(Box::new(request)),
+            )
+            .await;
         }
     }
 
@@ -367,16 +423,22 @@ impl Published {
             return Ok(());
         }
         let (volume_id, volume_path) = (self.record.volume_id.clone(), shown(&self.record.target));
-        let request = StatsRequest { volume_id, volume_path, staging_target_path: self.staging_path() };
-        let stats: Stats = driver::call(&self.context, &self.record.driver, "NodeGetVolumeStats", request).await?;
-        let mut entry = VolumeStats { name: self.volume.name().to_owned(), ..VolumeStats::default() };
+        let request =
+            StatsRequest { volume_id, volume_path, staging_target_path: self.staging_path() };
+        let stats: Stats =
+            driver::call(&self.context, &self.record.driver, "NodeGetVolumeStats", request).await?;
+        let mut entry =
+            VolumeStats { name: self.volume.name().to_owned(), ..VolumeStats::default() };
         let claim = self.source().claim_ref().present();
-        entry.pvc_ref = claim
-            .map(|claim| ClaimReference { name: claim.name().to_owned(), namespace: claim.namespace().to_owned() });
+        entry.pvc_ref = claim.map(|claim| ClaimReference {
+            name: claim.name().to_owned(),
+            namespace: claim.namespace().to_owned(),
+        });
         let fs = &mut entry.fs;
         fs.time = rfc3339(now_us());
         for usage in stats.usage {
-            let amounts = [usage.total, usage.available, usage.used].map(|amount| Some(amount.max(0)));
+            let amounts =
+                [usage.total, usage.available, usage.used].map(|amount| Some(amount.max(0)));
             match usage.unit() {
                 Unit::Bytes => [fs.capacity_bytes, fs.available_bytes, fs.used_bytes] = amounts,
                 Unit::Inodes => [fs.inodes, fs.inodes_free, fs.inodes_used] = amounts,

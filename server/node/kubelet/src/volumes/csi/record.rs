@@ -55,10 +55,16 @@ impl Record {
     pub fn remove(&self, context: &Context, file: &Path) -> Result<()> {
         fs::remove_file(file)?;
         if of_volume(context, &self.driver, &self.volume_id).is_empty() {
-            let parent = |path: &Path| path.parent().filter(|_| path.ends_with("globalmount")).map(Path::to_owned);
-            let of_device = self.target.parent().filter(|_| !self.target.starts_with(context.flags.pods_dir()));
-            let folders =
-                [self.staging.clone(), self.staging.as_deref().and_then(parent), of_device.map(Path::to_owned)];
+            let parent = |path: &Path| {
+                path.parent().filter(|_| path.ends_with("globalmount")).map(Path::to_owned)
+            };
+            let of_device =
+                self.target.parent().filter(|_| !self.target.starts_with(context.flags.pods_dir()));
+            let folders = [
+                self.staging.clone(),
+                self.staging.as_deref().and_then(parent),
+                of_device.map(Path::to_owned),
+            ];
             // What the driver has left in one of them keeps it, but not the pod.
             folders.into_iter().flatten().for_each(|folder| drop(fs::remove_dir(folder)));
         }
@@ -68,7 +74,9 @@ impl Record {
 
     /// Where it is kept for a volume that is staged, and that no pod has.
     fn file_of_node(&self, context: &Context) -> PathBuf {
-        left_staged(context).join(RECORDS).join(digest(format!("{}^{}", self.driver, self.volume_id)))
+        left_staged(context)
+            .join(RECORDS)
+            .join(digest(format!("{}^{}", self.driver, self.volume_id)))
     }
 
     /// Unstages the volume unless another record has it, and removes this one.
@@ -85,7 +93,12 @@ impl Record {
     async fn release(&self, context: &Context, method: &str, path: &Path) -> Result<()> {
         let request = ReleaseRequest { volume_id: self.volume_id.clone(), path: shown(path) };
         match driver::call(context, &self.driver, method, request).await {
-            Err(error) if grpc::code(&error) == Some(tonic::Code::NotFound) && !mounts::is_mounted(path)? => Ok(()),
+            Err(error)
+                if grpc::code(&error) == Some(tonic::Code::NotFound)
+                    && !mounts::is_mounted(path)? =>
+            {
+                Ok(())
+            }
             outcome => outcome,
         }
     }
@@ -138,8 +151,9 @@ pub fn report_in_use(context: &Context) {
     // The records are read under the state's lock, so that an older reading cannot replace a newer one.
     context.node_state.send_if_modified(|state| {
         let attached = all(context).filter(|record| record.attached);
-        let names =
-            attached.map(|record| format!("kubernetes.io/csi/{}^{}", record.driver, record.volume_id)).collect();
+        let names = attached
+            .map(|record| format!("kubernetes.io/csi/{}^{}", record.driver, record.volume_id))
+            .collect();
         std::mem::replace(&mut state.volumes_in_use, names) != state.volumes_in_use
     });
 }
@@ -151,7 +165,8 @@ pub fn of_volume(context: &Context, driver: &str, volume_id: &str) -> Vec<Record
 
 fn of_pod(folder: &Path) -> Vec<(PathBuf, Record)> {
     // The name of a volume has no dot: such a file is a write that was not finished.
-    let whole = files::list(&folder.join(RECORDS)).into_iter().filter(|file| file.extension().is_none());
+    let whole =
+        files::list(&folder.join(RECORDS)).into_iter().filter(|file| file.extension().is_none());
     whole.filter_map(|file| Some((file.clone(), Record::read(&file)?))).collect()
 }
 

@@ -31,10 +31,17 @@ pub async fn remove_driver(context: &Context, name: &str) -> Result<()> {
 
 pub async fn add_driver(context: &Context, name: &str, driver: Connection) -> Result<()> {
     let info: NodeInfo = driver.call("csi.v1.Node/NodeGetInfo", (), ANSWER_LIMIT).await?;
-    let topology: BTreeMap<_, _> = info.accessible_topology.unwrap_or_default().segments.into_iter().collect();
-    context.client.merge(&context.node_path(), typed!(Node { metadata: { labels: topology } }).json()).await?;
-    let mut entry =
-        typed!(CSINodeDriver { name, node_id: info.node_id, topology_keys: topology.keys().collect::<Vec<_>>() });
+    let topology: BTreeMap<_, _> =
+        info.accessible_topology.unwrap_or_default().segments.into_iter().collect();
+    context
+        .client
+        .merge(&context.node_path(), typed!(Node { metadata: { labels: topology } }).json())
+        .await?;
+    let mut entry = typed!(CSINodeDriver {
+        name,
+        node_id: info.node_id,
+        topology_keys: topology.keys().collect::<Vec<_>>()
+    });
     set_limit(&mut entry, info.max_volumes_per_node);
     if list_driver(context, name, Some(entry.clone())).await.is_err() {
         // An entry cannot change, and the driver may have another id or topology than when it last registered.
@@ -55,14 +62,16 @@ fn set_limit(entry: &mut CSINodeDriver, volumes: i64) {
 
 /// How often a driver wants to be asked for the number of volumes that the node can attach.
 pub fn update_period(settings: &CSIDriverSpec) -> Option<Duration> {
-    let seconds = settings.node_allocatable_update_period_seconds().filter(|seconds| *seconds > 0)?;
+    let seconds =
+        settings.node_allocatable_update_period_seconds().filter(|seconds| *seconds > 0)?;
     Some(crate::host::clock::seconds(seconds))
 }
 
 /// Updates a driver's limit of volumes as often as its CSIDriver says.
 pub async fn keep_limit_fresh(context: Arc<Context>, name: String) {
     loop {
-        let object = context.client.get(&format!("{STORAGE}/csidrivers/{name}")).await.unwrap_or_default();
+        let object =
+            context.client.get(&format!("{STORAGE}/csidrivers/{name}")).await.unwrap_or_default();
         let period = update_period(CSIDriver::of(&object).spec());
         tokio::time::sleep(period.unwrap_or(SETTINGS_PERIOD)).await;
         if period.is_some() {
@@ -78,7 +87,9 @@ pub async fn update_limit(context: &Context, name: &str) {
         let path = format!("{STORAGE}/csinodes/{}", context.name);
         let stored = CSINode::from_json(context.client.get(&path).await?);
         let mut updated = stored.clone();
-        for entry in updated.spec_mut().drivers_mut().into_iter().filter(|entry| entry.name() == name) {
+        for entry in
+            updated.spec_mut().drivers_mut().into_iter().filter(|entry| entry.name() == name)
+        {
             set_limit(entry, info.max_volumes_per_node);
         }
         if updated != stored {
@@ -115,7 +126,10 @@ async fn list_driver(context: &Context, name: &str, entry: Option<CSINodeDriver>
     let ids = (!ids.is_null()).then(|| ids.to_string());
     context
         .client
-        .merge(&context.node_path(), typed!(Node { metadata: { annotations: { NODE_IDS => ids } } }).json())
+        .merge(
+            &context.node_path(),
+            typed!(Node { metadata: { annotations: { NODE_IDS => ids } } }).json(),
+        )
         .await?;
     Ok(())
 }

@@ -32,7 +32,8 @@ impl Backoff {
         let is_same = lines.next().and_then(|line| line.parse().ok()) == Some(generation);
         let failure = |line: &str| {
             let mut words = line.split(' ');
-            let (node, at_us, pause_us) = (words.next()?, words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+            let (node, at_us, pause_us) =
+                (words.next()?, words.next()?.parse().ok()?, words.next()?.parse().ok()?);
             Some((node.to_owned(), Failure { at_us, pause_us }))
         };
         let mut nodes: BTreeMap<String, Failure> =
@@ -43,7 +44,9 @@ impl Backoff {
 
     /// What is to be kept.
     pub(super) fn observation(&self, now: &Now) -> Option<Observation> {
-        let line = |(node, failure): (&String, &Failure)| format!("\n{node} {} {}", failure.at_us, failure.pause_us);
+        let line = |(node, failure): (&String, &Failure)| {
+            format!("\n{node} {} {}", failure.at_us, failure.pause_us)
+        };
         let text = self.generation.to_string() + &self.nodes.iter().map(line).collect::<String>();
         (!self.nodes.is_empty()).then(|| now.observe(text))
     }
@@ -84,7 +87,11 @@ mod tests {
         ] {
             now.steady_us = at_s * 1_000_000;
             let mut backoff = Backoff::recall(&now, generation);
-            assert_eq!(backoff.replace("n1", now.steady_us), expected.map_err(|s| s * 1_000_000), "after {at_s} s");
+            assert_eq!(
+                backoff.replace("n1", now.steady_us),
+                expected.map_err(|s| s * 1_000_000),
+                "after {at_s} s"
+            );
             now.last = backoff.observation(&now);
             assert_eq!(Backoff::recall(&now, generation), backoff);
         }

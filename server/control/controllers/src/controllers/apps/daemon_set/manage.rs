@@ -50,7 +50,9 @@ pub(super) fn changes<'a>(
         }
     }
     // They will never be bound, and nobody else ends them.
-    let is_lost = |pod: &&&Pod| pod.node.is_empty() && !pod.meta.deleting && !view.nodes.contains_key(&*pod.meant_for);
+    let is_lost = |pod: &&&Pod| {
+        pod.node.is_empty() && !pod.meta.deleting && !view.nodes.contains_key(&*pod.meant_for)
+    };
     changes.pods.extend(places.values().flatten().filter(is_lost));
     plan.observation = backoff.observation(now);
     changes
@@ -58,7 +60,8 @@ pub(super) fn changes<'a>(
 
 /// Those that go of several on a node of a set that surges: it may have one old pod that serves until a new one does.
 fn superseded<'a>(set: &Set<'_>, running: &[&'a Pod], now_us: i64) -> Vec<&'a Pod> {
-    let (new, old): (Vec<&Pod>, Vec<&Pod>) = running.iter().copied().partition(|pod| set.is_updated(pod));
+    let (new, old): (Vec<&Pod>, Vec<&Pod>) =
+        running.iter().copied().partition(|pod| set.is_updated(pod));
     let is_replaced = match (new.first(), old.first()) {
         (Some(new), Some(old)) => old.ready_since_us.is_none() || set.is_available(new, now_us),
         _ => false,

@@ -21,7 +21,8 @@ use crate::intent::CREATED_NAME;
 use crate::size::{burst, bytes_of};
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("daemonset-controller", wakes, reconcile).of(&DAEMON_SET);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("daemonset-controller", wakes, reconcile).of(&DAEMON_SET);
 
 /// Pods made, and pods deleted, at a time (`BurstReplicas`).
 const BURST: usize = 250;
@@ -31,12 +32,16 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         return ownership::wakes::<DaemonSet>(view, change);
     }
     let all = view.daemons.iter();
-    let Some(node) = view.nodes.get(&change.key.name) else { return all.map(|(key, _)| key.clone()).collect() };
+    let Some(node) = view.nodes.get(&change.key.name) else {
+        return all.map(|(key, _)| key.clone()).collect();
+    };
     // A node reports again and again: only those have to do with it that have a pod too many there, or too few.
     let concerned = all.filter(|(key, daemon)| {
         let Some(uid) = view.meta(&DAEMON_SET, key).map(|meta| &meta.uid) else { return false };
-        let has_pod =
-            view.pods.on_node(&node.name).any(|pod| pod.meta.controller().is_some_and(|owner| owner.uid == *uid));
+        let has_pod = view
+            .pods
+            .on_node(&node.name)
+            .any(|pod| pod.meta.controller().is_some_and(|owner| owner.uid == *uid));
         let misplaced = |set: &DaemonSet| set.status().number_misscheduled().unwrap_or(0);
         match daemon.fit(node) {
             Fit::Wanted => !has_pod || view.body(key).is_some_and(|set| misplaced(set) > 0),
@@ -47,7 +52,8 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    let Some(complete) = view.with_template::<DaemonSet>(key).filter(|set| !set.meta.deleting) else {
+    let Some(complete) = view.with_template::<DaemonSet>(key).filter(|set| !set.meta.deleting)
+    else {
         return Plan::default();
     };
     let workload = Workload::of(complete.object());
@@ -58,12 +64,16 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         // What is decided about pods is decided about all of them.
         return plan;
     }
-    let Some(history) = revisions::history(view, &workload, revisions::POD_LABEL, &mut plan) else { return plan };
+    let Some(history) = revisions::history(view, &workload, revisions::POD_LABEL, &mut plan) else {
+        return plan;
+    };
     let min_ready_s = workload.spec().min_ready_seconds().unwrap_or(0);
     let set = Set { workload, daemon, history, min_ready_s };
     let mut places = Places::new();
     // One that has ended and is being deleted takes no place.
-    for pod in view.pods_of(&set.workload.meta.uid).filter(|pod| !(pod.finished() && pod.meta.deleting)) {
+    for pod in
+        view.pods_of(&set.workload.meta.uid).filter(|pod| !(pod.finished() && pod.meta.deleting))
+    {
         let node = if pod.node.is_empty() { &pod.meant_for } else { &pod.node };
         if !node.is_empty() {
             places.entry(node).or_default().push(pod);
@@ -86,8 +96,11 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
 }
 
 fn carry_out(set: &Set<'_>, changes: &Changes<'_>, plan: &mut Plan) {
-    let count =
-        if changes.nodes.is_empty() { 0 } else { burst(bytes_of(set.workload.spec().template().json()), BURST) };
+    let count = if changes.nodes.is_empty() {
+        0
+    } else {
+        burst(bytes_of(set.workload.spec().template().json()), BURST)
+    };
     for node in changes.nodes.iter().take(count) {
         plan.push(template::pod(set, node));
         plan.push(set.workload.normal("SuccessfulCreate", format!("Created pod: {CREATED_NAME}")));
@@ -106,6 +119,7 @@ fn forget(set: &Set<'_>, places: &Places<'_>, plan: &mut Plan) {
         let mut pods = places.values().flatten();
         hash.is_some() && pods.any(|pod| pod.meta.labels.get(revisions::POD_LABEL) == hash)
     };
-    let unused = earlier.iter().filter(|revision| !is_used(revision.meta.labels.get(revisions::POD_LABEL)));
+    let unused =
+        earlier.iter().filter(|revision| !is_used(revision.meta.labels.get(revisions::POD_LABEL)));
     revisions::forget(unused, earlier.len().saturating_sub(limit), plan);
 }

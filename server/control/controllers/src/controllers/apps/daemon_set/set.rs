@@ -36,7 +36,9 @@ pub(super) struct Changes<'a> {
 
 impl Set<'_> {
     pub(super) fn is_available(&self, pod: &Pod, now_us: i64) -> bool {
-        pod.ready_since_us.is_some_and(|since| self.min_ready_s == 0 || since + self.min_ready_s * 1_000_000 <= now_us)
+        pod.ready_since_us.is_some_and(|since| {
+            self.min_ready_s == 0 || since + self.min_ready_s * 1_000_000 <= now_us
+        })
     }
 
     /// Whether a pod was made of the template in force. Several revisions may hold it, and pods of old say it by number alone.
@@ -45,12 +47,14 @@ impl Set<'_> {
         let hash = pod.meta.labels.get(revisions::POD_LABEL);
         let mut current = self.history.revisions.iter().filter(|revision| revision.is_current);
         (annotation.is_some() && pod.meta.labels.get(POD_GENERATION) == annotation)
-            || hash.is_some() && current.any(|revision| revision.meta.labels.get(revisions::POD_LABEL) == hash)
+            || hash.is_some()
+                && current.any(|revision| revision.meta.labels.get(revisions::POD_LABEL) == hash)
     }
 
     /// Whether the controller replaces the pods of earlier templates.
     pub(super) fn is_rolling(&self) -> bool {
-        self.workload.spec().update_strategy().type_() == Some(DaemonSetUpdateStrategyType::RollingUpdate)
+        self.workload.spec().update_strategy().type_()
+            == Some(DaemonSetUpdateStrategyType::RollingUpdate)
     }
 
     /// `maxSurge` in pods, when so many nodes are to have one.
@@ -66,7 +70,11 @@ impl Set<'_> {
     /// Percentages are rounded up.
     fn bound(&self, stated: &IntOrString, nodes: usize) -> usize {
         let nodes = i64::try_from(nodes).unwrap_or(i64::MAX);
-        if self.is_rolling() { usize::try_from(amount(stated, nodes, true)).unwrap_or(0) } else { 0 }
+        if self.is_rolling() {
+            usize::try_from(amount(stated, nodes, true)).unwrap_or(0)
+        } else {
+            0
+        }
     }
 }
 

@@ -9,8 +9,15 @@ use crate::controllers::apps::counts::{self, unless_zero};
 use crate::{Intent, Plan, View};
 
 /// Plans the status.
-pub(super) fn report(set: &Set<'_>, view: &View, places: &Places<'_>, now_us: i64, plan: &mut Plan) {
-    let (mut desired, mut scheduled, mut misplaced, mut ready, mut updated, mut available) = (0, 0, 0, 0, 0, 0);
+pub(super) fn report(
+    set: &Set<'_>,
+    view: &View,
+    places: &Places<'_>,
+    now_us: i64,
+    plan: &mut Plan,
+) {
+    let (mut desired, mut scheduled, mut misplaced, mut ready, mut updated, mut available) =
+        (0, 0, 0, 0, 0, 0);
     for node in view.nodes.values() {
         let pod = places.get(node.name.as_str()).and_then(|pods| pods.first());
         if set.daemon.fit(node) != Fit::Wanted {
@@ -26,7 +33,10 @@ pub(super) fn report(set: &Set<'_>, view: &View, places: &Places<'_>, now_us: i6
     }
     plan.desired_count = desired;
     // A pod that is ready becomes available by the passing of time alone. A surge waits for the second pod of a node.
-    let due = places.values().flatten().filter_map(|pod| Some(pod.ready_since_us? + set.min_ready_s * 1_000_000));
+    let due = places
+        .values()
+        .flatten()
+        .filter_map(|pod| Some(pod.ready_since_us? + set.min_ready_s * 1_000_000));
     if let Some(at) = due.filter(|at| *at > now_us).min() {
         plan.again_at(at);
     }

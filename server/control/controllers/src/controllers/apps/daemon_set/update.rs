@@ -9,20 +9,28 @@ use crate::View;
 use crate::objects::Pod;
 
 /// What is to happen to pods of earlier templates, once every node has the pods that it should have.
-pub(super) fn changes<'a>(set: &Set<'_>, view: &'a View, places: &Places<'a>, now_us: i64) -> Changes<'a> {
+pub(super) fn changes<'a>(
+    set: &Set<'_>,
+    view: &'a View,
+    places: &Places<'a>,
+    now_us: i64,
+) -> Changes<'a> {
     if !set.is_rolling() {
         return Changes::default();
     }
-    let is_wanted = |node: &str| view.nodes.get(node).is_some_and(|node| set.daemon.fit(node) == Fit::Wanted);
-    let wanted: BTreeSet<&str> = view.nodes.keys().map(String::as_str).filter(|node| is_wanted(node)).collect();
+    let is_wanted =
+        |node: &str| view.nodes.get(node).is_some_and(|node| set.daemon.fit(node) == Fit::Wanted);
+    let wanted: BTreeSet<&str> =
+        view.nodes.keys().map(String::as_str).filter(|node| is_wanted(node)).collect();
     let nodes = wanted.iter().copied().chain(places.keys().copied()).collect::<BTreeSet<&str>>();
-    let versions = nodes
-        .into_iter()
-        .map(|node| (node, Versions::of(set, places.get(node).map(Vec::as_slice).unwrap_or_default())));
+    let versions = nodes.into_iter().map(|node| {
+        (node, Versions::of(set, places.get(node).map(Vec::as_slice).unwrap_or_default()))
+    });
     match set.surge_max(wanted.len()) {
         0 => {
             // With both bounds at 0 the rollout would stall. But if no node can get a new pod, the old ones keep serving.
-            let unavailable_max = set.unavailable_max(wanted.len()).max(usize::from(!wanted.is_empty()));
+            let unavailable_max =
+                set.unavailable_max(wanted.len()).max(usize::from(!wanted.is_empty()));
             replace(set, versions, unavailable_max, now_us)
         }
         surge_max => surge(set, versions, &wanted, surge_max, now_us),
@@ -59,7 +67,9 @@ fn replace<'a>(
     for (_, versions) in versions {
         match versions {
             Versions::Pods { new: Some(new), old: None } if set.is_available(new, now_us) => {}
-            Versions::Pods { new: None, old: Some(old) } if set.is_available(old, now_us) => serving.push(old),
+            Versions::Pods { new: None, old: Some(old) } if set.is_available(old, now_us) => {
+                serving.push(old)
+            }
             Versions::Pods { new: None, old: Some(old) } => {
                 // It costs nothing, and may never serve.
                 free.push(old);
@@ -69,7 +79,10 @@ fn replace<'a>(
         }
     }
     let room = unavailable_max.saturating_sub(unavailable);
-    Changes { nodes: Vec::new(), pods: free.into_iter().chain(serving.into_iter().take(room)).collect() }
+    Changes {
+        nodes: Vec::new(),
+        pods: free.into_iter().chain(serving.into_iter().take(room)).collect(),
+    }
 }
 
 /// Nodes get new pods beside their old ones, which go when the new ones serve.

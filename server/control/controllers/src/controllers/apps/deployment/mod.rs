@@ -16,8 +16,10 @@ use crate::controllers::ownership::{NAME_MAX, managed_by, own};
 use crate::objects::{Deployment, Meta, ReplicaSet};
 use crate::{Change, Controller, Index, Intent, Key, Now, Plan, Target, View};
 
-pub(crate) static CONTROLLER: Controller =
-    Controller { after: sets, ..Controller::new("deployment-controller", wakes, reconcile).of(&DEPLOYMENT) };
+pub(crate) static CONTROLLER: Controller = Controller {
+    after: sets,
+    ..Controller::new("deployment-controller", wakes, reconcile).of(&DEPLOYMENT)
+};
 
 /// The revisions that a ReplicaSet had before it was rolled back to.
 const HISTORY: &str = "deployment.kubernetes.io/revision-history";
@@ -39,7 +41,9 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         return vec![change.key.clone()];
     }
     let owner_of = |meta: &Meta, kind: &str| {
-        meta.controller().filter(|owner| owner.kind == kind).map(|owner| Key::new(&meta.namespace, &owner.name))
+        meta.controller()
+            .filter(|owner| owner.kind == kind)
+            .map(|owner| Key::new(&meta.namespace, &owner.name))
     };
     let mut keys: Vec<Key> = if change.is(&REPLICA_SET) {
         let orphan = change.new.iter().filter(|meta| meta.controller().is_none());
@@ -48,7 +52,9 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     } else if change.is(&api_kinds::pod::POD) {
         // The bounds are kept over what the pods are, so their every change counts.
         let sets = change.both().filter_map(|meta| owner_of(meta, "ReplicaSet"));
-        sets.filter_map(|key| view.replica_sets.get(&key)).filter_map(|set| owner_of(&set.meta, "Deployment")).collect()
+        sets.filter_map(|key| view.replica_sets.get(&key))
+            .filter_map(|set| owner_of(&set.meta, "Deployment"))
+            .collect()
     } else {
         Vec::new()
     };
@@ -60,16 +66,21 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
 fn sets(view: &View, key: &Key) -> Vec<(&'static Controller, Key)> {
     let Some(deployment) = view.deployments.get(key) else { return Vec::new() };
     let sets = view.replica_sets_of(&deployment.meta.uid);
-    sets.map(|set| (&replica_set::CONTROLLER, Key::new(&set.meta.namespace, &set.meta.name))).collect()
+    sets.map(|set| (&replica_set::CONTROLLER, Key::new(&set.meta.namespace, &set.meta.name)))
+        .collect()
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     let now_us = now.wall_us;
     let mut plan = Plan::default();
     let Some(deployment) = view.deployments.get(key) else { return plan };
-    let mut versions: Vec<Version> =
-        view.replica_sets_of(&deployment.meta.uid).map(|set| Version::of(view, set, now_us)).collect();
-    versions.sort_by(|a, b| (a.set.meta.created_us, &a.set.meta.name).cmp(&(b.set.meta.created_us, &b.set.meta.name)));
+    let mut versions: Vec<Version> = view
+        .replica_sets_of(&deployment.meta.uid)
+        .map(|set| Version::of(view, set, now_us))
+        .collect();
+    versions.sort_by(|a, b| {
+        (a.set.meta.created_us, &a.set.meta.name).cmp(&(b.set.meta.created_us, &b.set.meta.name))
+    });
     let current = versions.iter().position(|v| same_template(deployment, &v.set));
     let found = current.map_or(NewSet::Missing, |index| NewSet::Found(&versions[index]));
     if deployment.meta.deleting {
@@ -99,18 +110,27 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         clean_up(deployment, &versions, current, &mut plan);
     }
     let refusal = created.as_ref().zip(now.refused("create"));
-    let refusal = refusal.map(|(name, why)| format!("Failed to create new replica set {name:?}: {why}"));
+    let refusal =
+        refusal.map(|(name, why)| format!("Failed to create new replica set {name:?}: {why}"));
     if let Some(message) = &refusal {
-        plan.intents.insert(0, Intent::warning(&DEPLOYMENT, &deployment.meta, "ReplicaSetCreateError", message));
+        plan.intents.insert(
+            0,
+            Intent::warning(&DEPLOYMENT, &deployment.meta, "ReplicaSetCreateError", message),
+        );
     }
-    let new = refusal.as_deref().map(NewSet::Refused).or(created.as_deref().map(NewSet::Created)).unwrap_or(found);
+    let new = refusal
+        .as_deref()
+        .map(NewSet::Refused)
+        .or(created.as_deref().map(NewSet::Created))
+        .unwrap_or(found);
     status::report(deployment, &versions, new, now_us, &mut plan);
     plan
 }
 
 /// A ReplicaSet that matches and belongs to nobody becomes the Deployment's; one that matches no longer is let go.
 fn claim(view: &View, deployment: &Deployment, versions: &[Version], plan: &mut Plan) {
-    let matches = |set: &ReplicaSet| deployment.selector.matches(|label| set.meta.labels.get(label));
+    let matches =
+        |set: &ReplicaSet| deployment.selector.matches(|label| set.meta.labels.get(label));
     let orphans = view.keys(Index::OrphanReplicaSets(deployment.meta.namespace.clone()));
     for set in orphans.filter_map(|key| view.replica_sets.get(key)) {
         if !set.meta.deleting && matches(set) {
@@ -120,7 +140,11 @@ fn claim(view: &View, deployment: &Deployment, versions: &[Version], plan: &mut 
         }
     }
     for Version { set, .. } in versions.iter().filter(|version| !matches(&version.set)) {
-        plan.push(own(&REPLICA_SET, &set.meta, set.meta.references_except(|owner| owner.uid == deployment.meta.uid)));
+        plan.push(own(
+            &REPLICA_SET,
+            &set.meta,
+            set.meta.references_except(|owner| owner.uid == deployment.meta.uid),
+        ));
     }
 }
 
@@ -141,7 +165,9 @@ fn template_hash(deployment: &Deployment) -> String {
     const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
     let collisions = deployment.object().status().collision_count().unwrap_or(0);
     let text = format!("{}{collisions}", deployment.object().spec().template().json());
-    let mut hash = text.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    let mut hash = text
+        .bytes()
+        .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     let mut name = String::new();
     for _ in 0..10 {
         name.push(char::from(ALPHABET[(hash % 27) as usize]));
@@ -216,24 +242,45 @@ fn history(set: &ReplicaSet) -> Option<String> {
 }
 
 /// The version in force has the highest revision: after an undo, an old ReplicaSet gets a new number.
-fn promote(deployment: &Deployment, versions: &[Version], index: usize, newest: i64, plan: &mut Plan) {
+fn promote(
+    deployment: &Deployment,
+    versions: &[Version],
+    index: usize,
+    newest: i64,
+    plan: &mut Plan,
+) {
     let version = &versions[index];
     let mine = version.revision();
-    let others = versions.iter().enumerate().filter(|(i, _)| *i != index).map(|(_, v)| v.revision()).max().unwrap_or(0);
+    let others = versions
+        .iter()
+        .enumerate()
+        .filter(|(i, _)| *i != index)
+        .map(|(_, v)| v.revision())
+        .max()
+        .unwrap_or(0);
     let revision = if mine > others { mine } else { newest.saturating_add(1) };
     let set = &version.set;
     let mut change = MapOf::<String>::default();
     change.extend(history(set).filter(|_| revision != mine).map(|history| (HISTORY, history)));
     let object = set.object();
     let held = object.metadata().annotations();
-    change.extend(annotations(deployment, revision).iter().filter(|(name, value)| held.get(name) != Some(value)));
+    change.extend(
+        annotations(deployment, revision)
+            .iter()
+            .filter(|(name, value)| held.get(name) != Some(value)),
+    );
     let ready_differs = set.min_ready_s != deployment.min_ready_s;
     if !change.is_empty() || ready_differs {
-        let mut patch = typed!(apps::ReplicaSet { metadata: { uid: set.meta.uid, annotations: change } });
+        let mut patch =
+            typed!(apps::ReplicaSet { metadata: { uid: set.meta.uid, annotations: change } });
         if ready_differs {
             patch.spec_mut().set_min_ready_seconds(deployment.min_ready_s);
         }
-        plan.patch(Target::of(&REPLICA_SET, &set.meta.namespace, &set.meta.name), set.meta.revision, patch.into_json());
+        plan.patch(
+            Target::of(&REPLICA_SET, &set.meta.namespace, &set.meta.name),
+            set.meta.revision,
+            patch.into_json(),
+        );
     }
     let (meta, revision) = (&deployment.meta, revision.to_string());
     if deployment.object().metadata().annotations().at(REVISION) != revision {
@@ -251,7 +298,12 @@ fn is_complete(deployment: &Deployment, versions: &[Version], current: usize) ->
 }
 
 /// Deletes the oldest versions beyond the limit, once they have no pods.
-fn clean_up(deployment: &Deployment, versions: &[Version], current: Option<usize>, plan: &mut Plan) {
+fn clean_up(
+    deployment: &Deployment,
+    versions: &[Version],
+    current: Option<usize>,
+    plan: &mut Plan,
+) {
     let others = versions.iter().enumerate().filter(|(index, _)| Some(*index) != current);
     let mut old: Vec<&Version> =
         others.map(|(_, version)| version).filter(|version| !version.set.meta.deleting).collect();

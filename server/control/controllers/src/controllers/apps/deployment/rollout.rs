@@ -11,7 +11,12 @@ use crate::Plan;
 use crate::objects::{Deployment, RollingUpdate};
 
 /// Plans the sizes of all versions.
-pub(super) fn scale(deployment: &Deployment, versions: &[Version], current: Option<usize>, plan: &mut Plan) {
+pub(super) fn scale(
+    deployment: &Deployment,
+    versions: &[Version],
+    current: Option<usize>,
+    plan: &mut Plan,
+) {
     let sizes: Vec<Size> = versions.iter().map(Size::of).collect();
     let resized = scaling::resized(deployment, versions, current);
     let is_scaling = resized.is_some();
@@ -25,7 +30,9 @@ pub(super) fn scale(deployment: &Deployment, versions: &[Version], current: Opti
     for (version, replicas) in versions.iter().zip(next) {
         // The annotations keep the bounds under which a set got its size, also after a change of the strategy.
         let is_outdated = match version.set.annotation(DESIRED) {
-            Some(desired) => is_scaling && (is_spread || desired.parse() != Ok(deployment.replicas)),
+            Some(desired) => {
+                is_scaling && (is_spread || desired.parse() != Ok(deployment.replicas))
+            }
             None => true,
         };
         if is_outdated || replicas != version.set.replicas {
@@ -61,7 +68,11 @@ struct Size {
 
 impl Size {
     fn of(version: &Version) -> Self {
-        Self { requested: version.set.replicas, active: version.active, available: version.available }
+        Self {
+            requested: version.set.replicas,
+            active: version.active,
+            available: version.available,
+        }
     }
 
     /// Pods that there may be before anything else happens.
@@ -75,8 +86,14 @@ impl Size {
     }
 }
 
-fn recreate(deployment: &Deployment, versions: &[Version], sizes: &[Size], current: Option<usize>) -> Vec<i64> {
-    let old_gone = versions.iter().enumerate().all(|(i, version)| Some(i) == current || is_gone(version));
+fn recreate(
+    deployment: &Deployment,
+    versions: &[Version],
+    sizes: &[Size],
+    current: Option<usize>,
+) -> Vec<i64> {
+    let old_gone =
+        versions.iter().enumerate().all(|(i, version)| Some(i) == current || is_gone(version));
     (0..sizes.len())
         .map(|i| match (Some(i) == current, old_gone) {
             (true, true) => deployment.replicas,
@@ -92,7 +109,8 @@ fn rolling(desired: i64, bounds: RollingUpdate, sizes: &[Size], new: usize) -> V
         next[new] = desired;
     } else {
         let others = |s: Size| if planted!(SurgeForgotten) { 0 } else { s.most() };
-        let others: i64 = sizes.iter().enumerate().filter(|(i, _)| *i != new).map(|(_, s)| others(*s)).sum();
+        let others: i64 =
+            sizes.iter().enumerate().filter(|(i, _)| *i != new).map(|(_, s)| others(*s)).sum();
         // The new version's own pods that are still to go count too.
         let room = desired + bounds.surge - others - (sizes[new].active - next[new]).max(0);
         next[new] = desired.min(room).max(next[new]);
@@ -158,9 +176,13 @@ mod tests {
             let desired = 1 + i64::try_from(draw(12)).unwrap();
             let surge = i64::try_from(draw(4)).unwrap();
             let unavailable = i64::try_from(draw(4)).unwrap().min(desired);
-            let bounds = RollingUpdate { surge, unavailable: if surge + unavailable == 0 { 1 } else { unavailable } };
+            let bounds = RollingUpdate {
+                surge,
+                unavailable: if surge + unavailable == 0 { 1 } else { unavailable },
+            };
             // Some may not be available yet: the Deployment was scaled up a moment ago.
-            let serving = desired - if draw(2) == 0 { 0 } else { i64::try_from(draw(4)).unwrap().min(desired) };
+            let serving = desired
+                - if draw(2) == 0 { 0 } else { i64::try_from(draw(4)).unwrap().min(desired) };
             let least = (desired - bounds.unavailable).min(serving);
             let mut sizes = [size(desired, desired, serving), size(0, 0, 0)];
             let mut steps = 0;

@@ -8,16 +8,26 @@ use crate::objects::Deployment;
 
 /// The sizes that all versions are to have because the Deployment was resized since they were, or is paused; `None` when it
 /// rolls on.
-pub(super) fn resized(deployment: &Deployment, versions: &[Version], current: Option<usize>) -> Option<Vec<i64>> {
-    let number = |version: &Version, name: &str| version.set.annotation(name).and_then(|text| text.parse::<i64>().ok());
+pub(super) fn resized(
+    deployment: &Deployment,
+    versions: &[Version],
+    current: Option<usize>,
+) -> Option<Vec<i64>> {
+    let number = |version: &Version, name: &str| {
+        version.set.annotation(name).and_then(|text| text.parse::<i64>().ok())
+    };
     let is_active = |version: &&Version| version.set.replicas > 0;
-    let is_other = |version: &Version| number(version, DESIRED).is_some_and(|desired| desired != deployment.replicas);
+    let is_other = |version: &Version| {
+        number(version, DESIRED).is_some_and(|desired| desired != deployment.replicas)
+    };
     if !deployment.paused && !versions.iter().filter(is_active).any(is_other) {
         return None;
     }
     if deployment.rolling.is_none() && versions.iter().filter(is_active).count() > 1 {
         // There is never to be more than one: who goes is up to the strategy.
-        return deployment.paused.then(|| versions.iter().map(|version| version.set.replicas).collect());
+        return deployment
+            .paused
+            .then(|| versions.iter().map(|version| version.set.replicas).collect());
     }
     let total = deployment.object().status().replicas().unwrap_or(0);
     let part = |version: &Version| Part {
@@ -26,7 +36,8 @@ pub(super) fn resized(deployment: &Deployment, versions: &[Version], current: Op
         before: number(version, MAX).filter(|max| *max > 0).unwrap_or(total),
     };
     let is_saturated = current.map(|index| &versions[index]).is_some_and(|new| {
-        [Some(new.set.replicas), Some(new.available), number(new, DESIRED)] == [Some(deployment.replicas); 3]
+        [Some(new.set.replicas), Some(new.available), number(new, DESIRED)]
+            == [Some(deployment.replicas); 3]
     });
     let parts: Vec<Part> = versions.iter().map(part).collect();
     let surge = deployment.rolling.map_or(0, |bounds| bounds.surge);
@@ -45,9 +56,16 @@ struct Part {
 }
 
 /// The sizes of ReplicaSets, the oldest first.
-fn spread(desired: i64, surge: i64, parts: &[Part], current: Option<usize>, is_saturated: bool) -> Vec<i64> {
+fn spread(
+    desired: i64,
+    surge: i64,
+    parts: &[Part],
+    current: Option<usize>,
+    is_saturated: bool,
+) -> Vec<i64> {
     let mut next: Vec<i64> = parts.iter().map(|part| part.requested).collect();
-    let mut order: Vec<usize> = (0..parts.len()).filter(|index| parts[*index].requested > 0).collect();
+    let mut order: Vec<usize> =
+        (0..parts.len()).filter(|index| parts[*index].requested > 0).collect();
     match order[..] {
         [] => {
             let Some(newest) = current.or(parts.len().checked_sub(1)) else { return next };
@@ -57,7 +75,9 @@ fn spread(desired: i64, surge: i64, parts: &[Part], current: Option<usize>, is_s
         [only] => next[only] = desired,
         // Only what was adopted can be there beside a version that is complete.
         _ if is_saturated => {
-            return (0..parts.len()).map(|index| if Some(index) == current { desired } else { 0 }).collect();
+            return (0..parts.len())
+                .map(|index| if Some(index) == current { desired } else { 0 })
+                .collect();
         }
         _ => {
             let allowed = if desired > 0 { desired + surge } else { 0 };
@@ -83,7 +103,10 @@ fn spread(desired: i64, surge: i64, parts: &[Part], current: Option<usize>, is_s
     }
     // Pods count until they are gone. A set that shrinks may also be creating those that it was asked for before.
     let there = |next: &[i64]| {
-        next.iter().zip(parts).map(|(next, part)| part.active.max(part.requested).max(*next)).sum::<i64>()
+        next.iter()
+            .zip(parts)
+            .map(|(next, part)| part.active.max(part.requested).max(*next))
+            .sum::<i64>()
     };
     for index in order.into_iter().rev() {
         let excess = (there(&next) - desired - surge).max(0);
@@ -100,9 +123,12 @@ fn share(part: Part, desired: i64, surge: i64) -> i64 {
         (_, ..=0) => 0,
         (_, before) => {
             // Rounded; the product of two sizes may not fit.
-            let [requested, allowed, before] = [part.requested, desired + surge, before].map(i128::from);
-            i64::from(i32::try_from((2 * requested * allowed + before) / (2 * before)).unwrap_or(i32::MAX))
-                - part.requested
+            let [requested, allowed, before] =
+                [part.requested, desired + surge, before].map(i128::from);
+            i64::from(
+                i32::try_from((2 * requested * allowed + before) / (2 * before))
+                    .unwrap_or(i32::MAX),
+            ) - part.requested
         }
     }
 }
@@ -116,13 +142,17 @@ mod tests {
 
     #[test]
     fn a_change_is_spread_as_kubernetes_spreads_it() {
-        let check = |[before, (desired, surge)]: Scaled, sizes: &[i64], current, expected: &[i64]| {
-            let part =
-                |requested: &i64| Part { requested: *requested, active: *requested, before: before.0 + before.1 };
-            let parts: Vec<Part> = sizes.iter().map(part).collect();
-            let found = spread(desired, surge, &parts, current, false);
-            assert_eq!(found, expected, "{sizes:?} from {before:?} to {desired} and {surge}");
-        };
+        let check =
+            |[before, (desired, surge)]: Scaled, sizes: &[i64], current, expected: &[i64]| {
+                let part = |requested: &i64| Part {
+                    requested: *requested,
+                    active: *requested,
+                    before: before.0 + before.1,
+                };
+                let parts: Vec<Part> = sizes.iter().map(part).collect();
+                let found = spread(desired, surge, &parts, current, false);
+                assert_eq!(found, expected, "{sizes:?} from {before:?} to {desired} and {surge}");
+            };
         check([(10, 0), (12, 0)], &[10], Some(0), &[12]);
         check([(10, 0), (5, 0)], &[10], Some(0), &[5]);
         check([(5, 0), (10, 0)], &[3, 2], Some(1), &[6, 4]);

@@ -29,12 +29,24 @@ pub(super) enum NewSet<'a> {
 }
 
 /// Plans the write of the status, if it differs.
-pub(super) fn report(deployment: &Deployment, versions: &[Version], new: NewSet<'_>, now_us: i64, plan: &mut Plan) {
+pub(super) fn report(
+    deployment: &Deployment,
+    versions: &[Version],
+    new: NewSet<'_>,
+    now_us: i64,
+    plan: &mut Plan,
+) {
     let mut status = counts(deployment, versions, new);
-    let mut conditions = Conditions { all: deployment.object().status().conditions().clone(), now_us };
+    let mut conditions =
+        Conditions { all: deployment.object().status().conditions().clone(), now_us };
     let minimum = deployment.replicas - deployment.rolling.map_or(0, |bounds| bounds.unavailable);
     if status.available_replicas().unwrap_or(0) >= minimum {
-        conditions.set("Available", True, "MinimumReplicasAvailable", "Deployment has minimum availability.");
+        conditions.set(
+            "Available",
+            True,
+            "MinimumReplicasAvailable",
+            "Deployment has minimum availability.",
+        );
     } else {
         conditions.set(
             "Available",
@@ -48,7 +60,9 @@ pub(super) fn report(deployment: &Deployment, versions: &[Version], new: NewSet<
     } else if !deployment.meta.deleting {
         track_progress(deployment, &status, new, &mut conditions, plan);
     }
-    let failure = |version: &Version| version.set.object().status().conditions().condition(REPLICA_FAILURE).cloned();
+    let failure = |version: &Version| {
+        version.set.object().status().conditions().condition(REPLICA_FAILURE).cloned()
+    };
     match versions.iter().rev().find_map(failure) {
         Some(failure) => conditions.set(REPLICA_FAILURE, True, failure.reason(), failure.message()),
         None => conditions.all.remove_condition(REPLICA_FAILURE),
@@ -56,7 +70,8 @@ pub(super) fn report(deployment: &Deployment, versions: &[Version], new: NewSet<
     status.set_conditions(conditions.all);
     let object = deployment.object();
     let stored = object.status().json();
-    if status.json().as_object().into_iter().flatten().any(|(field, value)| stored[field] != *value) {
+    if status.json().as_object().into_iter().flatten().any(|(field, value)| stored[field] != *value)
+    {
         plan.push(Intent::write_status::<apps::Deployment>(&deployment.meta, None, status));
     }
 }
@@ -95,28 +110,57 @@ fn track_progress(
     let is_complete = counts.iter().all(|count| count.unwrap_or(0) == deployment.replicas);
     match new {
         _ if deployment.paused && reason == TIMED_OUT => {}
-        _ if deployment.paused => conditions.set(PROGRESSING, Unknown, PAUSED, "Deployment is paused"),
-        NewSet::Created(name) => {
-            conditions.set(PROGRESSING, True, "NewReplicaSetCreated", &format!("Created new replica set {name:?}"));
+        _ if deployment.paused => {
+            conditions.set(PROGRESSING, Unknown, PAUSED, "Deployment is paused")
         }
-        NewSet::Refused(message) => conditions.set(PROGRESSING, False, "ReplicaSetCreateError", message),
+        NewSet::Created(name) => {
+            conditions.set(
+                PROGRESSING,
+                True,
+                "NewReplicaSetCreated",
+                &format!("Created new replica set {name:?}"),
+            );
+        }
+        NewSet::Refused(message) => {
+            conditions.set(PROGRESSING, False, "ReplicaSetCreateError", message)
+        }
         NewSet::Found(_) if is_complete => {
-            conditions.set(PROGRESSING, True, COMPLETE, &format!("{subject} has successfully progressed."));
+            conditions.set(
+                PROGRESSING,
+                True,
+                COMPLETE,
+                &format!("{subject} has successfully progressed."),
+            );
         }
         // Scaling, or the loss of a pod, after a complete rollout is no rollout, and has no deadline.
         NewSet::Found(_) if reason == COMPLETE && old_pods(status) == 0 => {}
-        _ if reason == PAUSED => conditions.set(PROGRESSING, Unknown, "DeploymentResumed", "Deployment is resumed"),
-        _ if matches!(reason, "" | COMPLETE) || has_progressed(deployment.object().status(), status) => {
-            conditions.renew(PROGRESSING, True, "ReplicaSetUpdated", &format!("{subject} is progressing."));
+        _ if reason == PAUSED => {
+            conditions.set(PROGRESSING, Unknown, "DeploymentResumed", "Deployment is resumed")
+        }
+        _ if matches!(reason, "" | COMPLETE)
+            || has_progressed(deployment.object().status(), status) =>
+        {
+            conditions.renew(
+                PROGRESSING,
+                True,
+                "ReplicaSetUpdated",
+                &format!("{subject} is progressing."),
+            );
         }
         _ if reason == TIMED_OUT => {}
         _ => {
-            let since_us = last.and_then(|last| last.last_update_time().us()).unwrap_or(conditions.now_us);
+            let since_us =
+                last.and_then(|last| last.last_update_time().us()).unwrap_or(conditions.now_us);
             let deadline_us = since_us + deployment.progress_deadline_s * 1_000_000;
             if conditions.now_us < deadline_us {
                 plan.again_at(deadline_us);
             } else {
-                conditions.set(PROGRESSING, False, TIMED_OUT, &format!("{subject} has timed out progressing."));
+                conditions.set(
+                    PROGRESSING,
+                    False,
+                    TIMED_OUT,
+                    &format!("{subject} has timed out progressing."),
+                );
             }
         }
     }
@@ -127,10 +171,15 @@ fn old_pods(status: &DeploymentStatus) -> i64 {
 }
 
 fn has_progressed(before: &DeploymentStatus, after: &DeploymentStatus) -> bool {
-    let counts =
-        [DeploymentStatus::UPDATED_REPLICAS, DeploymentStatus::READY_REPLICAS, DeploymentStatus::AVAILABLE_REPLICAS];
+    let counts = [
+        DeploymentStatus::UPDATED_REPLICAS,
+        DeploymentStatus::READY_REPLICAS,
+        DeploymentStatus::AVAILABLE_REPLICAS,
+    ];
     old_pods(after) < old_pods(before)
-        || counts.into_iter().any(|count| after.get(count).unwrap_or(0) > before.get(count).unwrap_or(0))
+        || counts
+            .into_iter()
+            .any(|count| after.get(count).unwrap_or(0) > before.get(count).unwrap_or(0))
 }
 
 /// The conditions of a Deployment, which have a `lastUpdateTime` too.
@@ -143,7 +192,11 @@ impl Conditions {
     /// Sets a condition, unless it says the same already.
     fn set(&mut self, type_: &str, status: ConditionStatus, reason: &str, message: &str) {
         let wanted = (type_, Some(status), reason, message);
-        if !self.all.iter().any(|one| (one.type_(), one.status(), one.reason(), one.message()) == wanted) {
+        if !self
+            .all
+            .iter()
+            .any(|one| (one.type_(), one.status(), one.reason(), one.message()) == wanted)
+        {
             self.renew(type_, status, reason, message);
         }
     }
@@ -151,7 +204,8 @@ impl Conditions {
     /// Sets a condition and its `lastUpdateTime`.
     fn renew(&mut self, type_: &str, status: ConditionStatus, reason: &str, message: &str) {
         let last_update_time = Time::at(self.now_us);
-        let condition = typed!(DeploymentCondition { type: type_, status, reason, message, last_update_time });
+        let condition =
+            typed!(DeploymentCondition { type: type_, status, reason, message, last_update_time });
         self.all.set_condition(condition, self.now_us);
     }
 }

@@ -27,7 +27,8 @@ pub(super) struct Version {
 
 impl Version {
     pub(super) fn of(view: &View, set: &Arc<ReplicaSet>, now_us: i64) -> Self {
-        let mut version = Self { set: set.clone(), active: 0, ready: 0, available: 0, terminating: 0 };
+        let mut version =
+            Self { set: set.clone(), active: 0, ready: 0, available: 0, terminating: 0 };
         for pod in view.pods_of(&set.meta.uid) {
             version.active += i64::from(pod.active());
             version.ready += i64::from(pod.ready());
@@ -72,7 +73,11 @@ pub(super) fn resize(deployment: &Deployment, version: &Version, replicas: i64, 
         spec: { replicas },
     });
     // Pods come and go without changing the set: the decision stands as long as nobody else has sized it.
-    plan.patch(Target::of(&REPLICA_SET, &set.meta.namespace, &set.meta.name), set.meta.revision, patch.into_json());
+    plan.patch(
+        Target::of(&REPLICA_SET, &set.meta.namespace, &set.meta.name),
+        set.meta.revision,
+        patch.into_json(),
+    );
     if set.replicas == replicas {
         return;
     }

@@ -44,7 +44,8 @@ impl Set<'_> {
 /// Whether a claim is one of a set's pods', by its name.
 pub(super) fn is_of(set: &Set<'_>, claim: &str) -> bool {
     set.claim_templates().iter().any(|template| {
-        let pod = claim.strip_prefix(template.metadata().name()).and_then(|rest| rest.strip_prefix('-'));
+        let pod =
+            claim.strip_prefix(template.metadata().name()).and_then(|rest| rest.strip_prefix('-'));
         pod.is_some_and(|pod| set.ordinal(pod).is_some())
     })
 }
@@ -59,7 +60,9 @@ pub(super) fn provide(view: &View, set: &Set<'_>, ordinal: i64, plan: &mut Plan)
     let (mut is_provided, mut bytes) = (true, 0);
     for template in set.claim_templates() {
         let name = set.claim_name(template, ordinal);
-        let Some(claim) = view.look_up(id_of(&PERSISTENT_VOLUME_CLAIM), &Key::new(namespace, &name)) else {
+        let Some(claim) =
+            view.look_up(id_of(&PERSISTENT_VOLUME_CLAIM), &Key::new(namespace, &name))
+        else {
             is_provided = false;
             // Each claim has all labels of the selector, so those of one pod can be much larger than the set.
             if bytes >= PLAN_BYTES_MAX {
@@ -68,13 +71,14 @@ pub(super) fn provide(view: &View, set: &Set<'_>, ordinal: i64, plan: &mut Plan)
             let creation = claim(set, template, &name);
             bytes += creation.body_bytes();
             plan.push(creation);
-            let message = format!("Create Claim {name} Pod {pod} in StatefulSet {} success", set.name());
+            let message =
+                format!("Create Claim {name} Pod {pod} in StatefulSet {} success", set.name());
             plan.push(set.workload.normal("SuccessfulCreate", message));
             continue;
         };
         // It goes with a pod that had this name before.
-        let is_stale =
-            set.deletes_when_scaled() && claim.owners.iter().any(|owner| refers(owner, POD.kind, "v1", &pod));
+        let is_stale = set.deletes_when_scaled()
+            && claim.owners.iter().any(|owner| refers(owner, POD.kind, "v1", &pod));
         is_provided &= !claim.deleting && !is_stale;
     }
     is_provided
@@ -82,13 +86,16 @@ pub(super) fn provide(view: &View, set: &Set<'_>, ordinal: i64, plan: &mut Plan)
 
 fn claim(set: &Set<'_>, template: &PersistentVolumeClaim, name: &str) -> Intent {
     let (namespace, given) = (&set.workload.meta.namespace, template.metadata());
-    let labels: MapOf<String> = given.labels().iter().chain(set.spec().selector().match_labels().iter()).collect();
+    let labels: MapOf<String> =
+        given.labels().iter().chain(set.spec().selector().match_labels().iter()).collect();
     let mut metadata = typed!(ObjectMeta { name, namespace, labels });
     metadata.copy_from(given, ObjectMeta::ANNOTATIONS);
     metadata.copy_from(given, ObjectMeta::FINALIZERS);
     metadata.copy_from(given, ObjectMeta::OWNER_REFERENCES);
     // A claim that the template gives a controller is not subject to the retention policy.
-    if set.deletes_when_deleted() && !given.owner_references().iter().any(|owner| owner.controller() == Some(true)) {
+    if set.deletes_when_deleted()
+        && !given.owner_references().iter().any(|owner| owner.controller() == Some(true))
+    {
         metadata.owner_references_mut().push(managed_by(&STATEFUL_SET, set.workload.meta));
     }
     let (api_version, kind) = ("v1", PERSISTENT_VOLUME_CLAIM.kind);
@@ -106,7 +113,8 @@ pub(super) fn volumes(set: &Set<'_>, ordinal: i64, given: &[Volume]) -> Vec<Volu
         let claim_name = set.claim_name(template, ordinal);
         typed!(Volume { name: template.metadata().name(), persistent_volume_claim: { claim_name } })
     };
-    let claimed: BTreeSet<&str> = templates.iter().map(|template| template.metadata().name()).collect();
+    let claimed: BTreeSet<&str> =
+        templates.iter().map(|template| template.metadata().name()).collect();
     let others = given.iter().filter(|volume| !claimed.contains(volume.name()));
     templates.iter().map(volume).chain(others.cloned()).collect()
 }
@@ -119,7 +127,9 @@ pub(super) fn retain(view: &View, set: &Set<'_>, member: Member<'_>, plan: &mut 
         let id = id_of(&PERSISTENT_VOLUME_CLAIM);
         // The view keeps those that have owners.
         let kept = || view.meta(id.kind(), &key).cloned();
-        let Some(claim) = (if is_ever_deleted { view.look_up(id, &key) } else { kept() }) else { continue };
+        let Some(claim) = (if is_ever_deleted { view.look_up(id, &key) } else { kept() }) else {
+            continue;
+        };
         let is_foreign = is_ever_deleted && is_managed_by_another(set, member, &claim);
         let Some(owners) = owners(set, member, &claim, is_foreign) else { continue };
         plan.push(own(&PERSISTENT_VOLUME_CLAIM, &claim, owners));
@@ -130,29 +140,42 @@ pub(super) fn retain(view: &View, set: &Set<'_>, member: Member<'_>, plan: &mut 
             );
             plan.push(set.workload.warning("ConflictingController", message));
         } else if set.is_wanted(member.ordinal) {
-            let message = format!("Update Pod {} in StatefulSet {} successful", member.pod.meta.name, set.name());
+            let message = format!(
+                "Update Pod {} in StatefulSet {} successful",
+                member.pod.meta.name,
+                set.name()
+            );
             plan.push(set.workload.normal("SuccessfulUpdate", message));
         }
     }
 }
 
 fn is_managed_by_another(set: &Set<'_>, member: Member<'_>, claim: &Meta) -> bool {
-    let is_ours = |owner: &Owner| owner.uid == set.workload.meta.uid || owner.uid == member.pod.meta.uid;
+    let is_ours =
+        |owner: &Owner| owner.uid == set.workload.meta.uid || owner.uid == member.pod.meta.uid;
     claim.owners.iter().any(|owner| owner.controller == Some(true) && !is_ours(owner))
 }
 
 /// The owners that a claim should have; `None` when it has them. It goes with the set, with a pod that is not wanted, or with
 /// neither.
-fn owners(set: &Set<'_>, member: Member<'_>, claim: &Meta, is_foreign: bool) -> Option<Vec<OwnerReference>> {
+fn owners(
+    set: &Set<'_>,
+    member: Member<'_>,
+    claim: &Meta,
+    is_foreign: bool,
+) -> Option<Vec<OwnerReference>> {
     let (own, pod) = (set.workload.meta, &member.pod.meta);
     let is_pod = |owner: &Owner| refers(owner, POD.kind, "v1", &pod.name);
-    let is_stale = |owner: &Owner| (set.owns(owner) && owner.uid != own.uid) || (is_pod(owner) && owner.uid != pod.uid);
+    let is_stale = |owner: &Owner| {
+        (set.owns(owner) && owner.uid != own.uid) || (is_pod(owner) && owner.uid != pod.uid)
+    };
     if claim.owners.iter().any(is_stale) {
         // What it belonged to is gone: it is the garbage collector's.
         return None;
     }
     let is_surplus = !set.is_wanted(member.ordinal);
-    let with_set = set.deletes_when_deleted() && !(set.deletes_when_scaled() && is_surplus) && !is_foreign;
+    let with_set =
+        set.deletes_when_deleted() && !(set.deletes_when_scaled() && is_surplus) && !is_foreign;
     let with_pod = set.deletes_when_scaled() && is_surplus && !is_foreign;
     let has = |uid: &str, is_wanted: bool| {
         let owner = claim.owners.iter().find(|owner| owner.uid == uid);

@@ -41,7 +41,8 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         for set_name in std::iter::successors(stem, |rest| Some(rest.split_once('-')?.1)) {
             let key = Key::new(&change.key.namespace, set_name);
             let Some(set) = view.find(&key).map(Set::of) else { continue };
-            let may_wait = if is_pod { set.ordinal(name).is_some() } else { claims::is_of(&set, name) };
+            let may_wait =
+                if is_pod { set.ordinal(name).is_some() } else { claims::is_of(&set, name) };
             keys.extend(may_wait.then_some(key));
         }
     }
@@ -59,8 +60,9 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         return plan;
     }
     let pods = view.pods_of(&set.workload.meta.uid);
-    let mut members: Vec<Member<'_>> =
-        pods.filter_map(|pod| Some(Member { ordinal: set.ordinal(&pod.meta.name)?, pod })).collect();
+    let mut members: Vec<Member<'_>> = pods
+        .filter_map(|pod| Some(Member { ordinal: set.ordinal(&pod.meta.name)?, pod }))
+        .collect();
     members.sort_by_key(|member| member.ordinal);
     let Some(history) = revisions::history(view, &set.workload, HASH, &mut plan) else {
         // A deletion in the foreground removes the revisions before the pods are gone.
@@ -79,13 +81,28 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     };
     report_refusal(&set, now, &mut plan);
     let current = status::current(&set, &history);
-    status::report(&set, current, &history.newest().meta.name, &members, replaced, now_us, &mut plan);
+    status::report(
+        &set,
+        current,
+        &history.newest().meta.name,
+        &members,
+        replaced,
+        now_us,
+        &mut plan,
+    );
     plan
 }
 
 /// Plans what may happen to the pods: first those that are wanted come, then the others go, the last ones first, then old ones are
 /// replaced. In order, each waits for what is before it. How many are replaced.
-fn advance(view: &View, set: &Set<'_>, history: &History, members: &[Member<'_>], now_us: i64, plan: &mut Plan) -> i64 {
+fn advance(
+    view: &View,
+    set: &Set<'_>,
+    history: &History,
+    members: &[Member<'_>],
+    now_us: i64,
+    plan: &mut Plan,
+) -> i64 {
     let (wanted, mut surplus): (Vec<Member<'_>>, Vec<Member<'_>>) =
         members.iter().copied().partition(|member| set.is_wanted(member.ordinal));
     let mut pods = wanted.iter().peekable();
@@ -124,8 +141,10 @@ fn report_refusal(set: &Set<'_>, now: &Now, plan: &mut Plan) {
     let creation = plan.intents.iter().find(|intent| matches!(intent, Intent::Create { .. }));
     let Some(Intent::Create { target, .. }) = creation else { return };
     let what = if target.plural == POD.plural { "Pod" } else { "Claim" };
-    let message =
-        format!("Create {what} {} in StatefulSet {} failed error: {why}", target.name, set.workload.meta.name);
+    let message = format!(
+        "Create {what} {} in StatefulSet {} failed error: {why}",
+        target.name, set.workload.meta.name
+    );
     plan.intents.insert(0, set.workload.warning("FailedCreate", message));
 }
 
@@ -169,7 +188,11 @@ fn settle(
             metadata: { uid: pod.meta.uid, labels: { POD_NAME => pod.meta.name, POD_INDEX => ordinal.to_string() } },
         })
         .into_json();
-        plan.push(Intent::Patch { target: Target::of(&POD, &pod.meta.namespace, &pod.meta.name), at: None, patch });
+        plan.push(Intent::Patch {
+            target: Target::of(&POD, &pod.meta.namespace, &pod.meta.name),
+            at: None,
+            patch,
+        });
         plan.push(set.pod_event("SuccessfulUpdate", "Update", ordinal));
     }
     serves
@@ -178,7 +201,10 @@ fn settle(
 /// Plans which pods beyond the wanted ones go, the last ordinal first; whether updates may go on beside that.
 fn scale_down(set: &Set<'_>, surplus: &[Member<'_>], now_us: i64, plan: &mut Plan) -> bool {
     if set.is_parallel {
-        surplus.iter().filter(|member| !member.pod.meta.deleting).for_each(|member| set.delete(*member, plan));
+        surplus
+            .iter()
+            .filter(|member| !member.pod.meta.deleting)
+            .for_each(|member| set.delete(*member, plan));
         return true;
     }
     let Some(last) = surplus.first() else { return true };
@@ -196,8 +222,11 @@ fn scale_down(set: &Set<'_>, surplus: &[Member<'_>], now_us: i64, plan: &mut Pla
 fn forget(set: &Set<'_>, history: &History, members: &[Member<'_>], plan: &mut Plan) {
     let Some(limit) = revisions::limit(&set.workload) else { return };
     let current = status::current(set, history);
-    let is_used = |name: &str| name == current || members.iter().any(|member| revision_of(member.pod) == name);
-    let earlier = history.revisions[..history.newest].iter().filter(|revision| !is_used(&revision.meta.name));
+    let is_used = |name: &str| {
+        name == current || members.iter().any(|member| revision_of(member.pod) == name)
+    };
+    let earlier =
+        history.revisions[..history.newest].iter().filter(|revision| !is_used(&revision.meta.name));
     let excess = earlier.clone().count().saturating_sub(limit);
     revisions::forget(earlier, excess, plan);
 }

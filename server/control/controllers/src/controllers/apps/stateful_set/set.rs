@@ -67,7 +67,11 @@ impl<'a> Set<'a> {
 
     /// The event about a request for the pod of an ordinal.
     pub(super) fn pod_event(&self, reason: &'static str, verb: &str, ordinal: i64) -> Intent {
-        let message = format!("{verb} Pod {} in StatefulSet {} successful", self.pod_name(ordinal), self.name());
+        let message = format!(
+            "{verb} Pod {} in StatefulSet {} successful",
+            self.pod_name(ordinal),
+            self.name()
+        );
         self.workload.normal(reason, message)
     }
 
@@ -77,7 +81,9 @@ impl<'a> Set<'a> {
     }
 
     pub(super) fn is_available(&self, pod: &Pod, now_us: i64) -> bool {
-        pod.ready_since_us.is_some_and(|since| self.min_ready_s == 0 || since + self.min_ready_s * 1_000_000 <= now_us)
+        pod.ready_since_us.is_some_and(|since| {
+            self.min_ready_s == 0 || since + self.min_ready_s * 1_000_000 <= now_us
+        })
     }
 
     /// Whether a pod serves, and is to go on.

@@ -28,7 +28,9 @@ pub(super) fn report<'a>(
     let count = |holds: &dyn Fn(&Member<'_>) -> bool| {
         i64::try_from(members.iter().filter(|member| holds(member)).count()).unwrap_or(i64::MAX)
     };
-    let of = |revision: &str| count(&|member| !member.pod.meta.deleting && revision_of(member.pod) == revision);
+    let of = |revision: &str| {
+        count(&|member| !member.pod.meta.deleting && revision_of(member.pod) == revision)
+    };
     let (all, ready) = (count(&|_| true), count(&|member| is_ready(member.pod)));
     let available = count(&|member| is_ready(member.pod) && set.is_available(member.pod, now_us));
     let updated = of(newest);
@@ -54,7 +56,10 @@ pub(super) fn report<'a>(
         plan.push(Intent::write_status::<StatefulSet>(set.workload.meta, None, wanted));
     }
     // A pod that is ready becomes available by the passing of time alone.
-    let waiting = members.iter().filter(|member| is_ready(member.pod)).filter_map(|member| member.pod.ready_since_us);
+    let waiting = members
+        .iter()
+        .filter(|member| is_ready(member.pod))
+        .filter_map(|member| member.pod.ready_since_us);
     let due = waiting.map(|since| since + set.min_ready_s * 1_000_000).filter(|at| *at > now_us);
     if let Some(at) = due.min() {
         plan.again_at(at);

@@ -14,12 +14,20 @@ use crate::controllers::ownership::pod_from_template;
 pub(super) fn pod(set: &Set<'_>, history: &History, ordinal: i64) -> Intent {
     let revision = if is_held_back(set, ordinal) {
         let current = status::current(set, history);
-        history.revisions.iter().find(|revision| revision.meta.name == current).unwrap_or_else(|| history.newest())
+        history
+            .revisions
+            .iter()
+            .find(|revision| revision.meta.name == current)
+            .unwrap_or_else(|| history.newest())
     } else {
         history.newest()
     };
     let (name, owner) = (set.pod_name(ordinal), set.workload.meta);
-    let mut pod = pod_from_template(&revision.template::<api_types::apps::StatefulSet>(), set.workload.kind, owner);
+    let mut pod = pod_from_template(
+        &revision.template::<api_types::apps::StatefulSet>(),
+        set.workload.kind,
+        owner,
+    );
     fill!(pod,
         api_version: "v1",
         kind: "Pod",

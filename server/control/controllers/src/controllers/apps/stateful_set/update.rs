@@ -9,7 +9,13 @@ use crate::controllers::apps::revisions::History;
 use crate::objects::{Pod, amount};
 
 /// Plans which pods are replaced, within `maxUnavailable` and down to the partition; how many that are.
-pub(super) fn replace(set: &Set<'_>, history: &History, wanted: &[Member<'_>], now_us: i64, plan: &mut Plan) -> i64 {
+pub(super) fn replace(
+    set: &Set<'_>,
+    history: &History,
+    wanted: &[Member<'_>],
+    now_us: i64,
+    plan: &mut Plan,
+) -> i64 {
     let strategy = set.spec().update_strategy();
     if strategy.type_() != Some(StatefulSetUpdateStrategyType::RollingUpdate) {
         return 0;
@@ -27,8 +33,9 @@ pub(super) fn replace(set: &Set<'_>, history: &History, wanted: &[Member<'_>], n
     };
     let mut room = unavailable_max.saturating_sub(unavailable);
     // Of pods that have ended another is made anyway.
-    let is_old =
-        |member: &Member<'_>| revision_of(member.pod) != newest && !member.pod.meta.deleting && !member.pod.finished();
+    let is_old = |member: &Member<'_>| {
+        revision_of(member.pod) != newest && !member.pod.meta.deleting && !member.pod.finished()
+    };
     let updated = wanted.iter().rev().take_while(|member| member.ordinal >= partition);
     let mut replaced = 0;
     for member in updated.filter(|member| is_old(member)) {

@@ -32,11 +32,13 @@ impl Backoff {
         let is_later = |pod: &Pod| last_success_us.is_none_or(|last_us| end_us(pod) > last_us);
         // A terminating pod without the finalizer was surplus: it did not fail.
         let has_failed = |pod: &Pod| job.has_failed(pod) && (is_tracked(pod) || !pod.meta.deleting);
-        let visible: i64 = pods.iter().filter(|pod| has_failed(pod) && is_later(pod)).map(|_| 1).sum();
+        let visible: i64 =
+            pods.iter().filter(|pod| has_failed(pod) && is_later(pod)).map(|_| 1).sum();
         // The number of failures before the last success, from the last reconciliation.
         let observed = now.last.as_ref().and_then(|last| {
             let mut words = last.what.split(' ');
-            let is_same = words.next()? == job.meta.uid && words.next()? == results.succeeded.to_string();
+            let is_same =
+                words.next()? == job.meta.uid && words.next()? == results.succeeded.to_string();
             words.next()?.parse::<i64>().ok().filter(|_| is_same)
         });
         let before = observed.unwrap_or(results.failed - visible);
@@ -54,6 +56,7 @@ impl Backoff {
 pub(super) fn index_backoff_until_us(pod: &Pod, now: &Now) -> Option<i64> {
     let facts = pod.job.as_ref()?;
     // The clock of the node may be ahead.
-    let until_us = facts.ended_us.min(now.wall_us) + length_us(facts.failures + facts.ignored_failures + 1);
+    let until_us =
+        facts.ended_us.min(now.wall_us) + length_us(facts.failures + facts.ignored_failures + 1);
     (until_us > now.wall_us).then_some(until_us)
 }

@@ -10,7 +10,10 @@ pub(super) const FAILING: &str = "FailureTarget";
 
 /// The condition of a type, if its status is True.
 pub(super) fn find<'a>(status: &'a JobStatus, type_: &str) -> Option<&'a JobCondition> {
-    status.conditions().iter().find(|one| one.type_() == type_ && one.status() == Some(ConditionStatus::True))
+    status
+        .conditions()
+        .iter()
+        .find(|one| one.type_() == type_ && one.status() == Some(ConditionStatus::True))
 }
 
 /// The condition `Complete` or `Failed` of a finished Job; `None` for another one.
@@ -19,14 +22,22 @@ pub(crate) fn finished(job: &Job) -> Option<&JobCondition> {
 }
 
 /// Sets a condition, and returns whether it changed. An absent condition is not added with the status False.
-pub(super) fn set(job: &mut JobStatus, type_: &str, is_true: bool, reason: &str, message: &str, now_us: i64) -> bool {
+pub(super) fn set(
+    job: &mut JobStatus,
+    type_: &str,
+    is_true: bool,
+    reason: &str,
+    message: &str,
+    now_us: i64,
+) -> bool {
     let status = ConditionStatus::from(is_true);
-    let is_same = |one: &JobCondition| (one.status(), one.reason(), one.message()) == (Some(status), reason, message);
+    let is_same = |one: &JobCondition| {
+        (one.status(), one.reason(), one.message()) == (Some(status), reason, message)
+    };
     if job.conditions().condition(type_).map_or(!is_true, is_same) {
         return false;
     }
-    let mut condition =
-        typed!(JobCondition { type: type_, status, last_probe_time: Time::at(now_us), reason, message });
+    let mut condition = typed!(JobCondition { type: type_, status, last_probe_time: Time::at(now_us), reason, message });
     // For a Job another reason or message is a transition too, as in Kubernetes.
     condition.stamp_transition(None, now_us);
     let all = job.conditions_mut();

@@ -2,8 +2,8 @@
 
 use api_types::View;
 use api_types::batch::{
-    PodFailurePolicyAction, PodFailurePolicyOnExitCodesOperator, PodFailurePolicyOnExitCodesRequirement,
-    PodFailurePolicyRule,
+    PodFailurePolicyAction, PodFailurePolicyOnExitCodesOperator,
+    PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyRule,
 };
 
 use super::spec::Job;
@@ -26,7 +26,9 @@ pub(super) enum FailureAction {
 pub(super) fn action(job: &Job<'_>, pod: &Pod) -> FailureAction {
     let Some(facts) = &pod.job else { return FailureAction::Count };
     for (index, rule) in job.spec.pod_failure_policy().rules().iter().enumerate() {
-        let Some((matched, action)) = matched(rule, pod, facts).zip(rule.action()) else { continue };
+        let Some((matched, action)) = matched(rule, pod, facts).zip(rule.action()) else {
+            continue;
+        };
         return match action {
             PodFailurePolicyAction::Ignore => FailureAction::Ignore,
             PodFailurePolicyAction::FailIndex => FailureAction::FailIndex,
@@ -46,12 +48,17 @@ fn matched(rule: &PodFailurePolicyRule, pod: &Pod, facts: &JobPod) -> Option<Str
         let container = wanted.text(PodFailurePolicyOnExitCodesRequirement::CONTAINER_NAME);
         let is_selected = |name: &str| container.is_none_or(|container| container == name);
         let is_listed = |code: i64| wanted.values().iter().any(|value| value == Some(code));
-        let matches = |code| is_listed(code) == (wanted.operator() == Some(PodFailurePolicyOnExitCodesOperator::In));
-        let (name, code) = facts.exit_codes.iter().find(|(name, code)| is_selected(name) && matches(*code))?;
+        let matches = |code| {
+            is_listed(code) == (wanted.operator() == Some(PodFailurePolicyOnExitCodesOperator::In))
+        };
+        let (name, code) =
+            facts.exit_codes.iter().find(|(name, code)| is_selected(name) && matches(*code))?;
         return Some(format!("Container {name} for pod {pod} failed with exit code {code}"));
     }
     let matches = |kind: &str, status: &str| {
-        rule.on_pod_conditions().iter().any(|pattern| pattern.type_() == kind && pattern.status() == status)
+        rule.on_pod_conditions()
+            .iter()
+            .any(|pattern| pattern.type_() == kind && pattern.status() == status)
     };
     let (kind, _) = facts.conditions.iter().find(|(kind, status)| matches(kind, status))?;
     Some(format!("Pod {pod} has condition {kind}"))

@@ -49,8 +49,12 @@ impl Indexes {
     pub(super) fn missing(&self, completions: i64) -> impl Iterator<Item = i64> {
         let ends = [(completions, completions)];
         let mut next = 0;
-        let gaps: Vec<(i64, i64)> =
-            self.0.iter().chain(&ends).map(|range| (std::mem::replace(&mut next, range.1 + 1), range.0)).collect();
+        let gaps: Vec<(i64, i64)> = self
+            .0
+            .iter()
+            .chain(&ends)
+            .map(|range| (std::mem::replace(&mut next, range.1 + 1), range.0))
+            .collect();
         gaps.into_iter().flat_map(|(from, to)| from..to)
     }
 }
@@ -98,7 +102,10 @@ mod tests {
     #[test]
     fn missing_returns_the_gaps() {
         let set = Indexes::parse("0,2-4,6", 100);
-        assert_eq!([0, 1, 4, 5, 6, 7].map(|index| set.has(index)), [true, false, true, false, true, false]);
+        assert_eq!(
+            [0, 1, 4, 5, 6, 7].map(|index| set.has(index)),
+            [true, false, true, false, true, false]
+        );
         assert_eq!(set.missing(9).collect::<Vec<_>>(), [1, 5, 7, 8]);
         assert_eq!(set.missing(7).collect::<Vec<_>>(), [1, 5]);
         assert_eq!(Indexes::default().missing(2).collect::<Vec<_>>(), [0, 1]);

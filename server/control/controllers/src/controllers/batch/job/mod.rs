@@ -68,7 +68,9 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     match &outcome {
         Some(outcome) => pods::delete_active(&job, &pods, outcome, &mut pod_counts, &mut plan),
         None if job.meta.deleting => {}
-        None => pods::manage(&job, &pods, &results, backoff.until_us, &mut pod_counts, now, &mut plan),
+        None => {
+            pods::manage(&job, &pods, &results, backoff.until_us, &mut pod_counts, now, &mut plan)
+        }
     }
     if outcome.is_none() && job.is_complete(results.succeeded, pod_counts.active) {
         outcome = Some(Outcome::completed());
@@ -94,10 +96,14 @@ fn claim<'v>(view: &'v View, job: &Job<'_>, plan: &mut Plan) -> Vec<&'v Pod> {
             typed!(ObjectMeta { owner_references: owners, finalizers: without_tracking(pod) }),
         ));
     }
-    let orphans = view.pods.orphans(&job.meta.namespace, &job.selector).filter(|pod| !pod.meta.deleting);
+    let orphans =
+        view.pods.orphans(&job.meta.namespace, &job.selector).filter(|pod| !pod.meta.deleting);
     for pod in orphans {
-        let owners =
-            [vec![managed_by(&JOB, job.meta)], pod.meta.references_except(|owner| owner.uid == job.meta.uid)].concat();
+        let owners = [
+            vec![managed_by(&JOB, job.meta)],
+            pod.meta.references_except(|owner| owner.uid == job.meta.uid),
+        ]
+        .concat();
         let finalizers = [without_tracking(pod), vec![JOB_TRACKING]].concat();
         plan.push(patch_metadata(pod, typed!(ObjectMeta { owner_references: owners, finalizers })));
     }

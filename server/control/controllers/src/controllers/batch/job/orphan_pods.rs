@@ -10,7 +10,8 @@ use super::spec::Job;
 use crate::objects::Pod;
 use crate::{Change, Controller, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller = Controller::new("job-orphan-pod-controller", wakes, reconcile).of(&POD);
+pub(crate) static CONTROLLER: Controller =
+    Controller::new("job-orphan-pod-controller", wakes, reconcile).of(&POD);
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&POD) {
@@ -18,7 +19,9 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
         return if is_orphan { vec![change.key.clone()] } else { Vec::new() };
     }
     // The pods of a deleted or finished Job are orphans too.
-    let Some(meta) = change.new.as_ref().or(change.old.as_ref()).filter(|_| change.is(&JOB)) else { return Vec::new() };
+    let Some(meta) = change.new.as_ref().or(change.old.as_ref()).filter(|_| change.is(&JOB)) else {
+        return Vec::new();
+    };
     let orphans = view.pods_of(&meta.uid).filter(|pod| is_orphan(view, pod));
     orphans.map(|pod| Key::new(&pod.meta.namespace, &pod.meta.name)).collect()
 }

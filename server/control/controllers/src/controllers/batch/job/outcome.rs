@@ -24,12 +24,22 @@ pub(super) struct Outcome {
 }
 
 /// The reasons for which this controller fails Jobs.
-const FAILURES: [&str; 5] =
-    ["PodFailurePolicy", "BackoffLimitExceeded", "DeadlineExceeded", "MaxFailedIndexesExceeded", "FailedIndexes"];
+const FAILURES: [&str; 5] = [
+    "PodFailurePolicy",
+    "BackoffLimitExceeded",
+    "DeadlineExceeded",
+    "MaxFailedIndexesExceeded",
+    "FailedIndexes",
+];
 
 impl Outcome {
     fn failure(reason: &str, message: impl Into<String>) -> Self {
-        Self { is_success: false, reason: reason.to_owned(), message: message.into(), is_recorded: false }
+        Self {
+            is_success: false,
+            reason: reason.to_owned(),
+            message: message.into(),
+            is_recorded: false,
+        }
     }
 
     fn success(reason: &str, message: impl Into<String>) -> Self {
@@ -47,10 +57,17 @@ impl Outcome {
     }
 
     /// The outcome of a Job that does not depend on its active pods. A recorded one is final; otherwise failures come first.
-    pub(super) fn of(job: &Job<'_>, pods: &[&Pod], results: &Results<'_>, now: &Now, plan: &mut Plan) -> Option<Self> {
+    pub(super) fn of(
+        job: &Job<'_>,
+        pods: &[&Pod],
+        results: &Results<'_>,
+        now: &Now,
+        plan: &mut Plan,
+    ) -> Option<Self> {
         for (kind, is_success) in [(SUCCEEDING, true), (FAILING, false)] {
             if let Some(condition) = conditions::find(job.status, kind) {
-                let [reason, message] = [condition.reason(), condition.message()].map(str::to_owned);
+                let [reason, message] =
+                    [condition.reason(), condition.message()].map(str::to_owned);
                 return Some(Self { is_success, reason, message, is_recorded: true });
             }
         }
@@ -79,9 +96,13 @@ fn by_policy(job: &Job<'_>, pods: &[&Pod]) -> Option<Outcome> {
 fn by_limit(job: &Job<'_>, pods: &[&Pod], results: &Results<'_>) -> Option<Outcome> {
     let running = pods.iter().filter(|pod| matches!(pod.phase, Phase::Pending | Phase::Running));
     let restarts: i64 = running.filter_map(|pod| pod.job.as_ref()).map(|pod| pod.restarts).sum();
-    let is_restarted = job.spec.template().spec().restart_policy() == Some(RestartPolicy::OnFailure);
-    let is_exceeded = results.failed > job.backoff_limit || (is_restarted && restarts >= job.backoff_limit.max(1));
-    is_exceeded.then(|| Outcome::failure("BackoffLimitExceeded", "Job has reached the specified backoff limit"))
+    let is_restarted =
+        job.spec.template().spec().restart_policy() == Some(RestartPolicy::OnFailure);
+    let is_exceeded = results.failed > job.backoff_limit
+        || (is_restarted && restarts >= job.backoff_limit.max(1));
+    is_exceeded.then(|| {
+        Outcome::failure("BackoffLimitExceeded", "Job has reached the specified backoff limit")
+    })
 }
 
 /// `spec.activeDeadlineSeconds`
@@ -103,13 +124,15 @@ fn by_indexes(job: &Job<'_>, results: &Results<'_>) -> Option<Outcome> {
         let message = "Job has exceeded the specified maximal number of failed indexes";
         return Some(Outcome::failure("MaxFailedIndexesExceeded", message));
     }
-    let is_over = failed > 0 && failed + results.succeeded_indexes.total() >= job.completions.unwrap_or(0);
+    let is_over =
+        failed > 0 && failed + results.succeeded_indexes.total() >= job.completions.unwrap_or(0);
     is_over.then(|| Outcome::failure("FailedIndexes", "Job has failed indexes"))
 }
 
 /// `spec.successPolicy`: enough indexes have succeeded.
 fn by_success_policy(job: &Job<'_>, results: &Results<'_>) -> Option<Outcome> {
-    let (completions, succeeded) = (job.completions.filter(|_| job.is_indexed)?, &results.succeeded_indexes);
+    let (completions, succeeded) =
+        (job.completions.filter(|_| job.is_indexed)?, &results.succeeded_indexes);
     let is_met = |rule: &SuccessPolicyRule| {
         let count = rule.succeeded_count();
         if !rule.has(SuccessPolicyRule::SUCCEEDED_INDEXES) {
@@ -120,6 +143,12 @@ fn by_success_policy(job: &Job<'_>, results: &Results<'_>) -> Option<Outcome> {
         wanted.total() > 0 && (both == wanted.total() || count.is_some_and(|count| both >= count))
     };
     // Without a succeeded index no rule matches, even if its count is 0.
-    let rule = job.spec.success_policy().rules().iter().position(is_met).filter(|_| succeeded.total() > 0)?;
+    let rule = job
+        .spec
+        .success_policy()
+        .rules()
+        .iter()
+        .position(is_met)
+        .filter(|_| succeeded.total() > 0)?;
     Some(Outcome::success("SuccessPolicy", format!("Matched rules at index {rule}")))
 }

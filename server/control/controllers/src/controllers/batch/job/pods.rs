@@ -38,7 +38,9 @@ pub(super) struct PodCounts {
 
 impl PodCounts {
     pub(super) fn of(pods: &[&Pod]) -> Self {
-        let count = |holds: &dyn Fn(&Pod) -> bool| pods.iter().filter(|pod| holds(pod)).map(|_| 1_i64).sum::<i64>();
+        let count = |holds: &dyn Fn(&Pod) -> bool| {
+            pods.iter().filter(|pod| holds(pod)).map(|_| 1_i64).sum::<i64>()
+        };
         Self {
             active: count(&Pod::active),
             ready: count(&Pod::ready),
@@ -56,7 +58,8 @@ pub(super) fn delete_active(
     pod_counts: &mut PodCounts,
     plan: &mut Plan,
 ) {
-    let deletable = pods.iter().filter(|pod| pod.active() && !(outcome.is_success && is_tracked(pod)));
+    let deletable =
+        pods.iter().filter(|pod| pod.active() && !(outcome.is_success && is_tracked(pod)));
     deletable.take(BURST).for_each(|pod| delete(job, pod, pod_counts, plan));
 }
 
@@ -116,7 +119,9 @@ pub(super) fn manage(
 
 /// The lowest indexes that have neither finished nor have a pod.
 fn pending(job: &Job<'_>, pods: &[&Pod], results: &Results<'_>) -> Vec<i64> {
-    let is_there = |pod: &&&Pod| pod.active() || (job.awaits_terminating && pod.meta.deleting && !pod.finished());
+    let is_there = |pod: &&&Pod| {
+        pod.active() || (job.awaits_terminating && pod.meta.deleting && !pod.finished())
+    };
     let there = pods.iter().filter(is_there).filter_map(|pod| job.index_of(pod)).collect();
     let mut taken = results.succeeded_indexes.union(&there);
     if let Some(failed) = &results.failed_indexes {
@@ -127,11 +132,19 @@ fn pending(job: &Job<'_>, pods: &[&Pod], results: &Results<'_>) -> Vec<i64> {
 
 /// The last failed pod of each index that waits for a new one. The new pod gets its failure count from it, so it keeps its
 /// finalizer until then. Empty for a Job without `backoffLimitPerIndex`.
-pub(super) fn to_be_replaced<'p>(job: &Job<'_>, pods: &[&'p Pod], results: &Results<'_>) -> BTreeMap<i64, &'p Pod> {
+pub(super) fn to_be_replaced<'p>(
+    job: &Job<'_>,
+    pods: &[&'p Pod],
+    results: &Results<'_>,
+) -> BTreeMap<i64, &'p Pod> {
     let Some(failed) = &results.failed_indexes else { return BTreeMap::new() };
-    let active: BTreeSet<i64> = pods.iter().filter(|pod| pod.active()).filter_map(|pod| job.index_of(pod)).collect();
-    let is_over = |index: i64| active.contains(&index) || failed.has(index) || results.succeeded_indexes.has(index);
-    let age = |pod: &Pod| pod.job.as_ref().map(|pod| (pod.failures + pod.ignored_failures, pod.ended_us));
+    let active: BTreeSet<i64> =
+        pods.iter().filter(|pod| pod.active()).filter_map(|pod| job.index_of(pod)).collect();
+    let is_over = |index: i64| {
+        active.contains(&index) || failed.has(index) || results.succeeded_indexes.has(index)
+    };
+    let age =
+        |pod: &Pod| pod.job.as_ref().map(|pod| (pod.failures + pod.ignored_failures, pod.ended_us));
     let mut last: BTreeMap<i64, &Pod> = BTreeMap::new();
     for pod in pods.iter().copied().filter(|pod| is_tracked(pod) && job.has_failed(pod)) {
         let Some(index) = job.index_of(pod).filter(|index| !is_over(*index)) else { continue };
@@ -168,7 +181,8 @@ fn surplus<'p>(job: &Job<'_>, pods: &[&'p Pod], wanted: i64) -> Vec<&'p Pod> {
     let mut seen = BTreeSet::new();
     let is_first = |pod: &&Pod| job.index_of(pod).is_some_and(|index| seen.insert(index));
     // Keep the last pod of each index in that order.
-    let (mut kept, mut surplus): (Vec<&Pod>, Vec<&Pod>) = active.into_iter().rev().partition(is_first);
+    let (mut kept, mut surplus): (Vec<&Pod>, Vec<&Pod>) =
+        active.into_iter().rev().partition(is_first);
     surplus.extend(kept.drain(wanted.min(kept.len())..));
     surplus
 }
@@ -219,7 +233,8 @@ fn annotate_failures(job: &Job<'_>, before: Option<&Pod>, annotations: &mut MapO
     }
     annotations.insert("batch.kubernetes.io/job-index-failure-count", counted.to_string());
     if ignored > 0 {
-        annotations.insert("batch.kubernetes.io/job-index-ignored-failure-count", ignored.to_string());
+        annotations
+            .insert("batch.kubernetes.io/job-index-ignored-failure-count", ignored.to_string());
     }
 }
 
@@ -227,7 +242,8 @@ fn annotate_failures(job: &Job<'_>, before: Option<&Pod>, annotations: &mut MapO
 fn add_index_variable(spec: &mut PodSpec) {
     const NAME: &str = "JOB_COMPLETION_INDEX";
     let field_path = format!("metadata.labels['{INDEX}']");
-    let variable = typed!(EnvVar { name: NAME, value_from: { field_ref: { api_version: "v1", field_path } } });
+    let variable =
+        typed!(EnvVar { name: NAME, value_from: { field_ref: { api_version: "v1", field_path } } });
     for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
         for container in spec.get_mut(list).into_iter().flatten() {
             if !container.env().iter().any(|own| own.name() == NAME) {

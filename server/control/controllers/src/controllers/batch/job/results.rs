@@ -60,22 +60,29 @@ impl<'a> Results<'a> {
         let (succeeded, counted_succeeded) = split(recorded.succeeded());
         let (failed, counted_failed) = split(recorded.failed());
         let uncounted = Uncounted { succeeded, failed };
-        let known: BTreeSet<&str> = uncounted.succeeded.iter().chain(&uncounted.failed).copied().collect();
+        let known: BTreeSet<&str> =
+            uncounted.succeeded.iter().chain(&uncounted.failed).copied().collect();
         let is_new = |pod: &&&Pod| job.is_counted(pod) && !known.contains(&*pod.meta.uid);
         let new: Vec<&Pod> = tracked.iter().filter(is_new).copied().collect();
-        let new_succeeded: Vec<&Pod> = new.iter().copied().filter(|pod| pod.phase == Phase::Succeeded).collect();
-        let is_failure = |pod: &&&Pod| job.has_failed(pod) && failure_policy::action(job, pod) != FailureAction::Ignore;
+        let new_succeeded: Vec<&Pod> =
+            new.iter().copied().filter(|pod| pod.phase == Phase::Succeeded).collect();
+        let is_failure = |pod: &&&Pod| {
+            job.has_failed(pod) && failure_policy::action(job, pod) != FailureAction::Ignore
+        };
         let new_failed = new.iter().filter(is_failure).count();
-        let counted_succeeded = job.status.succeeded().unwrap_or(0) + number(counted_succeeded.len());
+        let counted_succeeded =
+            job.status.succeeded().unwrap_or(0) + number(counted_succeeded.len());
         let counted_failed = job.status.failed().unwrap_or(0) + number(counted_failed.len());
         let failed = counted_failed + number(uncounted.failed.len()) + number(new_failed);
         let completions = job.completions.unwrap_or(0);
         let recorded_indexes = Indexes::parse(job.status.completed_indexes(), completions);
-        let succeeded_indexes =
-            recorded_indexes.union(&new_succeeded.iter().filter_map(|pod| job.index_of(pod)).collect());
+        let succeeded_indexes = recorded_indexes
+            .union(&new_succeeded.iter().filter_map(|pod| job.index_of(pod)).collect());
         let succeeded = match job.is_indexed {
             true => succeeded_indexes.total(),
-            false => counted_succeeded + number(uncounted.succeeded.len()) + number(new_succeeded.len()),
+            false => {
+                counted_succeeded + number(uncounted.succeeded.len()) + number(new_succeeded.len())
+            }
         };
         let failed_indexes = job.backoff_limit_per_index.filter(|_| job.is_indexed).map(|limit| {
             let recorded = Indexes::parse(job.status.failed_indexes(), completions);
@@ -83,7 +90,8 @@ impl<'a> Results<'a> {
             if conditions::find(job.status, FAILING).is_some() {
                 return recorded;
             }
-            let last = tracked.iter().filter(|pod| job.has_failed(pod) && exceeds_limit(job, pod, limit));
+            let last =
+                tracked.iter().filter(|pod| job.has_failed(pod) && exceeds_limit(job, pod, limit));
             recorded.union(&last.filter_map(|pod| job.index_of(pod)).collect())
         });
         Self {
@@ -104,6 +112,8 @@ fn exceeds_limit(job: &Job<'_>, pod: &Pod, limit: i64) -> bool {
     match failure_policy::action(job, pod) {
         FailureAction::FailIndex => true,
         FailureAction::Ignore => false,
-        FailureAction::Count | FailureAction::FailJob(_) => pod.job.as_ref().is_some_and(|pod| pod.failures >= limit),
+        FailureAction::Count | FailureAction::FailJob(_) => {
+            pod.job.as_ref().is_some_and(|pod| pod.failures >= limit)
+        }
     }
 }

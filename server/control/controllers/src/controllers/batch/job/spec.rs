@@ -57,7 +57,8 @@ impl<'a> Job<'a> {
         if self.meta.waits_for_dependents() && pod.meta.deleting {
             return false;
         }
-        pod.phase == Phase::Failed || (!self.awaits_terminating && pod.meta.deleting && pod.phase != Phase::Succeeded)
+        pod.phase == Phase::Failed
+            || (!self.awaits_terminating && pod.meta.deleting && pod.phase != Phase::Succeeded)
     }
 
     /// The completion index of a pod; `None` when it has none, or one beyond `spec.completions`.
@@ -73,7 +74,8 @@ impl<'a> Job<'a> {
 
     /// Whether enough pods have succeeded and none is active.
     pub(super) fn is_complete(&self, succeeded: i64, active: i64) -> bool {
-        active == 0 && self.completions.map_or(succeeded > 0, |completions| succeeded >= completions)
+        active == 0
+            && self.completions.map_or(succeeded > 0, |completions| succeeded >= completions)
     }
 
     /// An event of the type Normal about it.

@@ -38,7 +38,14 @@ pub(super) fn write<'a>(
         Some(outcome) => {
             let kind = if outcome.is_success { SUCCEEDING } else { FAILING };
             if !outcome.is_recorded {
-                conditions::set(&mut status, kind, true, &outcome.reason, &outcome.message, now.wall_us);
+                conditions::set(
+                    &mut status,
+                    kind,
+                    true,
+                    &outcome.reason,
+                    &outcome.message,
+                    now.wall_us,
+                );
             } else if is_counted && pod_counts.active == 0 && pod_counts.terminating == 0 {
                 finish(job, &results, outcome, &mut status, now, &mut events);
             }
@@ -54,7 +61,8 @@ pub(super) fn write<'a>(
 
 /// Sets the numbers and indexes.
 fn numbers(job: &Job<'_>, results: &Results<'_>, pod_counts: &PodCounts, status: &mut JobStatus) {
-    let succeeded = if job.is_indexed { results.succeeded_indexes.total() } else { results.counted_succeeded };
+    let succeeded =
+        if job.is_indexed { results.succeeded_indexes.total() } else { results.counted_succeeded };
     for (field, number) in [
         (JobStatus::ACTIVE, pod_counts.active),
         (JobStatus::SUCCEEDED, succeeded),
@@ -69,7 +77,9 @@ fn numbers(job: &Job<'_>, results: &Results<'_>, pod_counts: &PodCounts, status:
     status.set_terminating(pod_counts.terminating);
     let Uncounted { succeeded, failed } = &results.uncounted;
     let mut uncounted = UncountedTerminatedPods::default();
-    for (field, uids) in [(UncountedTerminatedPods::SUCCEEDED, succeeded), (UncountedTerminatedPods::FAILED, failed)] {
+    for (field, uids) in
+        [(UncountedTerminatedPods::SUCCEEDED, succeeded), (UncountedTerminatedPods::FAILED, failed)]
+    {
         if !uids.is_empty() {
             uncounted.set(field, uids);
         }
@@ -111,7 +121,13 @@ fn finish(
 }
 
 /// Updates the condition `Suspended`. A suspended Job has no start time: `activeDeadlineSeconds` counts from its resumption.
-fn suspension(job: &Job<'_>, pod_counts: &PodCounts, status: &mut JobStatus, now: &Now, events: &mut Vec<Intent>) {
+fn suspension(
+    job: &Job<'_>,
+    pod_counts: &PodCounts,
+    status: &mut JobStatus,
+    now: &Now,
+    events: &mut Vec<Intent>,
+) {
     const KIND: &str = "Suspended";
     if !job.is_suspended {
         if conditions::set(status, KIND, false, "JobResumed", "Job resumed", now.wall_us) {

@@ -26,12 +26,14 @@ pub(super) fn record<'a>(
     let known_failed: BTreeSet<&str> = results.uncounted.failed.iter().copied().collect();
     let known_succeeded: BTreeSet<&str> = results.uncounted.succeeded.iter().copied().collect();
     let to_be_replaced = to_be_replaced(job, pods, results);
-    let to_be_replaced: BTreeSet<&str> = to_be_replaced.values().map(|pod| &*pod.meta.uid).collect();
+    let to_be_replaced: BTreeSet<&str> =
+        to_be_replaced.values().map(|pod| &*pod.meta.uid).collect();
     let mut recorded = Vec::new();
     for pod in pods.iter().copied().filter(|pod| is_tracked(pod)) {
         let uid = &*pod.meta.uid;
         let has_failed = job.has_failed(pod);
-        let is_done = pod.phase == Phase::Succeeded || (has_failed && !to_be_replaced.contains(uid));
+        let is_done =
+            pod.phase == Phase::Succeeded || (has_failed && !to_be_replaced.contains(uid));
         if !is_done && outcome.is_none() && !job.meta.deleting {
             continue;
         }
@@ -50,7 +52,8 @@ pub(super) fn record<'a>(
             }
         } else if has_failed || outcome.is_some_and(|outcome| !outcome.is_success) {
             let is_known = known_failed.contains(uid);
-            let is_counted = job.is_counted(pod) && failure_policy::action(job, pod) != FailureAction::Ignore;
+            let is_counted =
+                job.is_counted(pod) && failure_policy::action(job, pod) != FailureAction::Ignore;
             if is_counted && !is_known && !is_full {
                 results.uncounted.failed.push(uid);
             }
@@ -59,7 +62,10 @@ pub(super) fn record<'a>(
             true
         };
         // The outcome must be recorded first: it may follow from these pods.
-        if is_recorded && outcome.is_none_or(|outcome| outcome.is_recorded) && recorded.len() < UNCOUNTED_MAX {
+        if is_recorded
+            && outcome.is_none_or(|outcome| outcome.is_recorded)
+            && recorded.len() < UNCOUNTED_MAX
+        {
             recorded.push(pod);
         }
     }
